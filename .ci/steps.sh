@@ -34,7 +34,7 @@ guides      | side    | venv git jq ip nginx             | the programs of the m
 old-tests   | side    | venv git javac ip                | the SDK tests and examples of each release pass with this build
 released    | side    | venv javac node ip               | everything that a release offers to programs is still there
 tutorial    | side    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
-compose     | side    | venv strip git curl javac node   | the composed cluster, in Docker, with every kind of client
+compose     | side    | venv chromium strip git curl javac node | the composed cluster, in Docker, with every kind of client
 sdk-java    | side    | python3 javac ip                 | the SDK for Java
 sdk-go      | side    | venv ip                          | the SDK for Go
 sdk-js      | side    | python3 ip                       | the SDK for JavaScript

@@ -66,10 +66,12 @@ mount_volumes() {
     cp "$scratch/pods/hosts" "$files/etc"
     echo "hosts: files" >"$files/etc/nsswitch.conf"
     while read -r from to; do
+        # The Secret may be optional.
+        [ -e "$scratch/$from" ] || continue
         mkdir -p "$files${to%/*}"
         cp -r "$scratch/$from" "$files$to"
     done < <(jq -r '.containers[0].volumeMounts[]? as $mount | .volumes[] | select(.name == $mount.name)
-        | if .configMap then "mounts/config \($mount.mountPath)" else
+        | if .configMap or .downwardAPI then "mounts/config \($mount.mountPath)" else
             (.secret // .projected.sources[].secret) | "secrets/\(.secretName // .name)" as $secret
             | if .items then .items[] | "\($secret)/\(.key) \($mount.mountPath)/\(.path)"
               else "\($secret) \($mount.mountPath)" end
@@ -79,7 +81,8 @@ mount_volumes() {
 # run_container ID CONTAINER replaces the shell by the command of a container, in the pod with this id.
 run_container() {
     local command
-    mapfile -d '' command < <(jq -j --arg pod "tenure-$1" '.command[] | sub("\\$\\(POD_NAME\\)"; $pod) + "\u0000"' <<<"$2")
+    mapfile -d '' command < <(jq -j --arg pod "tenure-$1" '"env", (.env[]? | "\(.name)=\(.value // $pod)"), .command[]
+        | sub("\\$\\(POD_NAME\\)"; $pod) + "\u0000"' <<<"$2")
     # shellcheck disable=SC2016
     HOME=$scratch/pods/$1 PATH=$TENURE_BIN_DIR:$PATH exec nsenter --target "${namespaces[$1]}" --net unshare --mount \
         sh -ec 'mount --bind "$HOME/etc" /etc; exec "$@"' - "${command[@]}"
@@ -187,7 +190,7 @@ test_networks() {
     render --set "$issued,replicas=5,security.adminTlsSecret=admin"
     within 120 "the check refuses to grow a healthy cluster" run_job upgrade-check
     stop_replica 4
-    within 120 "the check passes a cluster without a member" check_refuses --no-hooks
+    within 120 "the check blocks the repair of the highest pod" run_job upgrade-check
     render --set "$issued"
     within 120 "the check refuses ready founders without the certificate of a user" run_job upgrade-check
     stop_replica 1

@@ -60,7 +60,7 @@ need_chart_tools() {
     cert user --cluster prod admin
 }
 
-template() { helm template tenure "$chart" --namespace tenure "$@"; }
+template() { helm template tenure "$chart" --namespace tenure --skip-tests "$@"; }
 # field KIND FILTER applies a filter of jq to the objects of a kind that were rendered last.
 field() { jq -r "select(.kind == \"$1\") | $2" "$scratch/objects"; }
 holds() { [ "$(field "$@")" = true ] || fail "this is not true of the $1: $2"; }
@@ -130,6 +130,18 @@ test_chart() {
     grep -v 'rollingUpdate: null' "$scratch/on-delete" | "$parse" >"$scratch/objects"
     holds StatefulSet '.spec.updateStrategy.type == "OnDelete"'
 
+    check_chart --set "$secure,backup.to=s3://bucket/prod,podLabels.team=a" --set-string security.insecure=false \
+        --set extraConfig=$'log_level = "debug"\n[limits]\nmax_duration = "1h"'
+    holds ConfigMap '.data["tenure-1.toml"] | contains("[security]") and (contains("insecure") | not)'
+    holds StatefulSet '.spec.template.metadata.labels.team == "a"'
+    refused insecure template --set "$secure,security.insecure=flase"
+    refused replicas template --set "$secure,replicas=three"
+    [[ $(template --set "$secure") != *WARNING* ]] || fail "_values.tpl does not know a key of values.yaml"
+    [[ $(template --set "$secure,image.tga=1") == *WARNING*image.tga* ]] || fail "an unknown key causes no warning"
+    must "the chart's copy of the alert rules is outdated" cmp {packaging/monitoring,"$chart/files"}/alerts.yaml
+    [[ $(template --set "$secure,monitoring.podMonitor=true,monitoring.alerts=true") == *PodMonitor*TenureNoMajority* ]] ||
+        fail "the monitoring objects are missing"
+
     # With --reuse-values, Helm puts the values of the installed chart in the place of values.yaml.
     cp -r "$chart" "$scratch/reused"
     cp tests/docker/released/values.yaml "$scratch/reused"
@@ -147,6 +159,7 @@ test_pods() {
     need_base_image
     need_chart_tools
     render --set "$grown"
+    cp -r "$mounts/secret" "$mounts/admin"
     chmod -R a+rX "$mounts"
     user=$(field StatefulSet '.spec.template.spec.securityContext | "\(.runAsUser):\(.runAsGroup)"')
     local options=(--read-only --cap-drop ALL --security-opt no-new-privileges --user "$user"
@@ -166,7 +179,7 @@ test_pods() {
         while read -ra command; do
             within 120 "the Job fails at: ${command[*]}" on tenure-1 "${command[@]}"
         done < <(field Job '.spec.template.spec | select(.initContainers) | .initContainers[], .containers[]
-            | .command | join(" ")')
+            | ["env", (.env[] | "\(.name)=\(.value)")] + .command | join(" ")')
     done
     [ "$(grep -c VOTER "$scratch/last")" = 5 ] || { cat "$scratch/last" >&2; fail "there are not five voters"; }
     for id in 4 5; do within 120 "pod $id does not become ready" on "tenure-$id" tenured health; done

@@ -1,3 +1,5 @@
+# docs/operations/helm.md shows how to use these values. An unknown key causes a warning.
+
 image:
   # The repository is required. Build the image with the Dockerfile, and push it to a registry of yours.
   repository: ""
@@ -7,16 +9,17 @@ image:
   # Each entry has the form {name: SECRET}.
   pullSecrets: []
 
-# The number of pods. Before you lower it, remove the highest node ids with `tenure cluster remove-member`.
+# The number of pods. 0 stops the cluster and keeps its data.
 replicas: 3
-# The number of pods that found the cluster. Never change it afterwards. A Job adds the pods beyond it as members.
+# Keeps the Raft membership in step with the pods: adds new pods, removes members before a scale-down, and replaces a
+# member that lost its volume. It needs an admin certificate, which every pod then mounts, and Tenure 0.1.5 or later.
+manageMembers: false
+# The minimum of `replicas`, apart from 0. Without manageMembers, a Job adds the pods beyond it as members.
 founders: 3
-# This allows empty founders to found a cluster. Set it to false after the first start. Otherwise they found a second
-# cluster if all of them lose their volumes.
+# Allows the pods to bootstrap a new cluster when every one of them responds and has no data.
 bootstrap: true
 
-# This runs a Job before each upgrade and rollback, which stops it unless all replicas are healthy. To repair a cluster,
-# leave this as it is and give Helm --no-hooks.
+# Runs a Job before each upgrade and rollback, which rejects an invalid configuration and a loss of quorum.
 upgradeCheck: true
 # With RollingUpdate, Kubernetes restarts one pod after the other, even if another one fails meanwhile. With OnDelete,
 # a pod changes only when you delete it.
@@ -26,17 +29,27 @@ updateStrategy: RollingUpdate
 listenAddress: "::"
 # The ipFamilyPolicy of both Services. PreferDualStack gives them addresses of both families.
 ipFamilyPolicy: ""
+# The DNS domain of the Kubernetes cluster, for generated certificates.
+clusterDomain: cluster.local
 
 security:
   # The name of the cluster in the certificates.
   cluster: prod
+  # Generates a CA and all certificates in Secrets, which survive upgrades and uninstallation. It needs Tenure 0.1.5.
+  generate: false
+  # The users, besides admin, who get a generated certificate in the Secret NAME-user-USER.
+  users: []
+  # More host names or IP addresses for generated member certificates.
+  extraNames: []
+  # "accept" also allows plaintext and enforces no permissions. Use it only while you enable or disable TLS.
+  mode: require
   # This Secret has ca.pem, and member-N.pem and member-N.key for each node id N. It is mounted at /etc/tenure/secret,
-  # and may have more files for extraConfig, such as a policy. With memberTlsSecrets, it is only for such files.
+  # and may have more files for extraConfig, such as a policy. With generate or memberTlsSecrets, it has only those.
   existingSecret: ""
   # The name of one Secret for each member, such as "tenure-member-{id}", in which {id} stands for the node id. Each has
-  # tls.crt, tls.key and ca.crt, as cert-manager writes them. Either this or existingSecret is required.
+  # tls.crt, tls.key and ca.crt, as cert-manager writes them.
   memberTlsSecrets: ""
-  # The Job that adds members needs this Secret, and the check before upgrades sees more with it. It has ca.pem,
+  # The admin certificate for membership changes, the check before upgrades and `helm test`. This Secret has ca.pem,
   # user-admin.pem and user-admin.key.
   adminSecret: ""
   # This Secret takes the place of adminSecret, and has tls.crt, tls.key and ca.crt.
@@ -44,15 +57,44 @@ security:
   # This runs the cluster without certificates. Every pod that reaches it then controls it.
   insecure: false
 
-# These sections of TOML are appended to the configuration of every replica. A change restarts one pod at a time.
+# More TOML for the configuration of every replica. A change restarts one pod at a time.
 # extraConfig: |
-#   [backup]
-#   every = "1h"
-#   keep = 24
-#   to = "s3://bucket/prefix"
+#   log_level = "debug"
+#   [limits]
+#   max_duration = "1h"
 extraConfig: ""
 # The sources of environment variables, such as [{secretRef: {name: s3-credentials}}].
 envFrom: []
+# More volumes, which all replicas and the check Jobs mount at the same time.
+extraVolumes: []
+extraVolumeMounts: []
+
+backup:
+  # Enables scheduled backups to s3://BUCKET/FOLDER or a directory. A [backup] section in extraConfig takes precedence.
+  to: ""
+  every: 1h
+  keep: 24
+
+restore:
+  # The backup from which empty pods bootstrap: s3://BUCKET/KEY, a key of `secret`, or a path in extraVolumeMounts.
+  from: ""
+  secret: ""
+  # The ID of the cluster that the backup replaces. The data of any other cluster is never touched.
+  overwrite: ""
+
+recover:
+  # The ID of a cluster that has permanently lost quorum. Its survivors form a new cluster.
+  cluster: ""
+  # The node IDs of all replicas that still have their data.
+  survivors: []
+
+# These objects need the Prometheus Operator.
+monitoring:
+  podMonitor: false
+  # The alert rules cover all Tenure clusters that a Prometheus scrapes, so enable them in one release.
+  alerts: false
+  # The labels by which your Prometheus selects both objects.
+  labels: {}
 
 storage:
   size: 10Gi
@@ -75,6 +117,7 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+podLabels: {}
 
 serviceAccountName: default
 # A replica needs the token of its service account only to fetch the keys with which Kubernetes signs tokens.

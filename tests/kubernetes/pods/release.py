@@ -7,7 +7,7 @@ from typing import Any, Self
 
 from guide import Guide
 
-from pods.commands import TIMEOUT, within
+from pods.commands import TIMEOUT, fails, within
 from pods.layout import CHART, PROJECT, REPOSITORY
 from pods.namespace import Namespace
 
@@ -46,6 +46,11 @@ class Release(Namespace):
 
     def upgrade(self, *options: str, chart: Path = CHART, timeout: float = HELM_TIMEOUT) -> str:
         return self.helm("upgrade", "tenure", chart, "--reuse-values", *options, timeout=timeout)
+
+    def rejection(self, job: str, *options: str) -> str:
+        """Returns the log of the Job that must reject this upgrade."""
+        fails(lambda: self.upgrade(*options))
+        return self.kubectl("logs", f"job/tenure-{job}")
 
     def wait_for_rollout(self, seconds: float = 300) -> None:
         self.kubectl("rollout", "status", "statefulset/tenure", f"--timeout={seconds}s", timeout=seconds + 30)

@@ -1,5 +1,3 @@
-{{/* `helm upgrade --reuse-values` brings the values of an earlier chart, so every newer value may be missing. */}}
-
 {{/* Returns the name of the objects. It leaves room for their suffixes within 63 characters. */}}
 {{- define "tenure.name" -}}
 {{ ternary .Release.Name (print .Release.Name "-tenure") (contains "tenure" .Release.Name) | trunc 45 | trimSuffix "-" }}
@@ -24,7 +22,6 @@ app.kubernetes.io/component: replica
 
 {{/* Returns the fields that all pods share. */}}
 {{- define "tenure.pod" -}}
-serviceAccountName: {{ quote .Values.serviceAccountName }}
 enableServiceLinks: false
 securityContext: {{ toJson .Values.podSecurityContext }}
 imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
@@ -44,37 +41,6 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* Returns the options with which `tenure` reaches the cluster, as a list in YAML. */}}
-{{- define "tenure.clientOptions" -}}
-{{- $endpoints := list }}
-{{- range until (int .Values.founders) }}
-{{- $endpoints = append $endpoints (print (include "tenure.host" (list $ (add1 .))) ":7400") }}
-{{- end -}}
-- --endpoints={{ join "," $endpoints }}
-{{- if not .Values.security.insecure }}
-- --ca=/etc/tenure/secret/ca.pem
-- --cert=/etc/tenure/secret/user-admin.pem
-- --key=/etc/tenure/secret/user-admin.key
-{{- end }}
-{{- end }}
-
-{{/* Returns the volume with the files that these options name. */}}
-{{- define "tenure.adminVolume" -}}
-{{- $security := .Values.security }}
-{{- $missing := "security.adminSecret or security.adminTlsSecret must name a Secret with the certificate of a user who may add members" -}}
-name: secret
-secret:
-  secretName: {{ $security.adminTlsSecret | default $security.adminSecret | required $missing | quote }}
-  # This is 0440 in octal.
-  defaultMode: 288
-  {{- if $security.adminTlsSecret }}
-  items:
-    - {key: ca.crt, path: ca.pem}
-    - {key: tls.crt, path: user-admin.pem}
-    - {key: tls.key, path: user-admin.key}
-  {{- end }}
-{{- end }}
-
 {{/* Returns the fields that the containers of all Jobs share. */}}
 {{- define "tenure.jobContainer" -}}
 {{ include "tenure.container" . }}
@@ -83,61 +49,104 @@ resources:
   limits: {memory: 128Mi}
 {{- end }}
 
-{{/* Returns the configuration of a replica. It takes a list of the root context and the node id. */}}
-{{- define "tenure.config" -}}
+{{/* Returns the metadata of an object. It takes a list of the root context and the name's suffix. */}}
+{{- define "tenure.metadata" -}}
+name: {{ include "tenure.name" (first .) }}{{ last . }}
+namespace: {{ quote (first .).Release.Namespace }}
+labels: {{- include "tenure.labels" (first .) | nindent 2 }}
+{{- end }}
+
+{{/*
+Returns the metadata of a Job or Pod that is a hook. It takes a list of the root context, the name's suffix, the events
+and the weight. Helm deletes an old hook, but `kubectl apply` would fail to change it. So if the chart is rendered
+without a cluster, the name depends on the values.
+*/}}
+{{- define "tenure.hookMetadata" -}}
 {{- $root := first . }}
-{{- $id := last . }}
-{{- $values := $root.Values }}
-{{- $host := include "tenure.host" . }}
-{{- /* A release without this value keeps its configuration, so that its pods do not restart for it. */}}
-{{- $listen := $values.listenAddress | default "0.0.0.0" | toString | trimAll "[]" }}
-{{- if not (regexMatch "^([0-9]+(\\.[0-9]+){3}|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*)$" $listen) }}
-{{- fail (printf "listenAddress must be an IP address without a port, such as \"::\" or \"0.0.0.0\", not %q" $listen) }}
-{{- end }}
-{{- $listen = ternary (print "[" $listen "]") $listen (contains ":" $listen) }}
-{{- $founds := and $values.bootstrap (le $id (int $values.founders)) -}}
-node_id = {{ $id }}
-data_dir = "/var/lib/tenure/data"
-bootstrap = {{ $founds }}
-log = "json"
-{{- if $values.security.insecure }}
-insecure = true
-{{- else }}
-
-[security]
-cluster = {{ quote $values.security.cluster }}
-{{- if $values.security.memberTlsSecrets }}
-cert = "/etc/tenure/members/{{ $id }}/tls.crt"
-key = "/etc/tenure/members/{{ $id }}/tls.key"
-ca = "/etc/tenure/members/{{ $id }}/ca.crt"
-{{- else }}
-cert = "/etc/tenure/secret/member-{{ $id }}.pem"
-key = "/etc/tenure/secret/member-{{ $id }}.key"
-ca = "/etc/tenure/secret/ca.pem"
-{{- end }}
+{{- $name := print (include "tenure.name" $root) (index . 1) }}
+{{- if not (lookup "v1" "ConfigMap" $root.Release.Namespace "kube-root-ca.crt") }}
+{{- $name = print (trunc 54 $name) "-" (list $root.Values $root.Chart.Version | toJson | sha256sum | trunc 8) }}
+{{- end -}}
+name: {{ $name }}
+namespace: {{ quote $root.Release.Namespace }}
+labels: {{- include "tenure.jobLabels" $root | nindent 2 }}
+annotations:
+  helm.sh/hook: {{ index . 2 }}
+  helm.sh/hook-weight: {{ quote (index . 3) }}
+  # A failed hook stays, because its log says why. A test stays for `helm test --logs`.
+  helm.sh/hook-delete-policy: before-hook-creation{{ if ne (index . 2) "test" }},hook-succeeded{{ end }}
+  helm.sh/hook-output-log-policy: hook-failed
 {{- end }}
 
-[listen]
-client = "{{ $listen }}:7400"
-peer = "{{ $listen }}:7401"
-http = "{{ $listen }}:7402"
-kube = "{{ $listen }}:7403"
+{{/* Returns the labels of a pod that is no replica. */}}
+{{- define "tenure.jobLabels" -}}
+{{ include "tenure.labels" . }}
+{{- include "tenure.podLabels" . }}
+{{- end }}
 
-[advertise]
-client = "{{ $host }}:7400"
-peer = "{{ $host }}:7401"
-http = "{{ $host }}:7402"
-kube = "{{ $host }}:7403"
-{{- if $founds }}
-{{- range until (int $values.founders) }}
-
-[[members]]
-node_id = {{ add1 . }}
-peer = "{{ include "tenure.host" (list $root (add1 .)) }}:7401"
+{{/* Returns the user's pod labels, without those that the selectors rely on. */}}
+{{- define "tenure.podLabels" -}}
+{{- $reserved := include "tenure.selector" . | fromYaml }}
+{{- range $key, $value := .Values.podLabels }}
+{{- if not (hasKey $reserved $key) }}
+{{ quote $key }}: {{ quote $value }}
 {{- end }}
 {{- end }}
-{{- with $values.extraConfig }}
-
-{{ . }}
 {{- end }}
+
+{{/* Returns the command that runs scripts from files/. It takes a list of the root context and their names. */}}
+{{- define "tenure.script" -}}
+command:
+  - sh
+  - -c
+  - |
+    {{- range prepend (rest .) "common" }}
+    {{- /* Kubernetes turns $$ into $. A checkout on Windows may have added carriage returns. */}}
+    {{- (first $).Files.Get (print "files/" . ".sh") | replace "$$" "$$$$" | replace "\r" "" | trim | nindent 4 }}
+    {{- end }}
+{{- end }}
+
+{{/* Returns environment variables for a dictionary. False becomes the empty text. */}}
+{{- define "tenure.env" -}}
+{{- range $name, $value := . }}
+- {name: {{ $name }}, value: {{ $value | default "" | toString | replace "$" "$$" | toJson }}}
+{{- end }}
+{{- end }}
+
+{{/* Returns the environment that the scripts and `tenure` need. It must not depend on the number of replicas. */}}
+{{- define "tenure.clientEnv" -}}
+{{- $v := include "tenure.values" . | fromYaml }}
+{{- include "tenure.env" (dict "NAME" (include "tenure.name" .) "NAMESPACE" .Release.Namespace
+  "REPLACED_CLUSTER" $v.replacedCluster "RESTORE_FROM" $v.restoreFrom "SURVIVORS" $v.survivors
+  "HAS_ACCESS" (or $v.insecure $v.hasAdmin | empty | not)
+) }}
+{{- if $v.hasAdmin }}
+- {name: TENURE_CA, value: /etc/tenure/admin/ca.pem}
+- {name: TENURE_CERT, value: /etc/tenure/admin/user-admin.pem}
+- {name: TENURE_KEY, value: /etc/tenure/admin/user-admin.key}
+{{- end }}
+{{- end }}
+
+{{/* Returns the client addresses of the first pods. It takes a list of the root context and their number. */}}
+{{- define "tenure.endpoints" -}}
+{{- range until (int (last .)) }}{{ if . }},{{ end }}{{ include "tenure.host" (list (first $) (add1 .)) }}:7400{{ end }}
+{{- end }}
+
+{{/* Returns the environment of a Job, which reaches the pods directly, even if none is ready. */}}
+{{- define "tenure.jobEnv" -}}
+{{- $endpoints := include "tenure.endpoints" (list . (max .Values.replicas 1)) }}
+{{- include "tenure.clientEnv" . }}
+{{- include "tenure.env" (dict "TENURE_ENDPOINTS" $endpoints "NODE_IDS" (seq 1 1 (int .Values.replicas))) }}
+{{- end }}
+
+{{/* Returns the DNS names for a member certificate, separated by spaces. */}}
+{{- define "tenure.dnsNames" -}}
+{{- $name := include "tenure.name" . }}
+{{- $domain := .Values.clusterDomain | default "cluster.local" }}
+{{- $names := list }}
+{{- range list $name (print $name "-members") (print $name "-{id}." $name "-members") }}
+{{- $inNamespace := print . "." $.Release.Namespace }}
+{{- $names = concat $names (list . $inNamespace (print $inNamespace ".svc") (print $inNamespace ".svc." $domain)) }}
+{{- end }}
+{{- concat $names (.Values.security.extraNames | default list) | join " " }}
 {{- end }}

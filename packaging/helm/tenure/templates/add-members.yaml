@@ -8,14 +8,14 @@ command:
   {{- range rest . }}
   - {{ quote . }}
   {{- end }}
-  {{- include "tenure.clientOptions" $root | nindent 2 }}
-{{- if not $root.Values.security.insecure }}
-volumeMounts:
-  - {name: secret, mountPath: /etc/tenure/secret, readOnly: true}
+  - --endpoints={{ include "tenure.endpoints" (list $root $root.Values.founders) }}
+env: {{- include "tenure.clientEnv" $root | indent 2 }}
+{{- with include "tenure.adminMount" $root }}
+volumeMounts: {{- indent 2 . }}
 {{- end }}
 {{- end }}
 
-{{- if gt (int .Values.replicas) (int .Values.founders) }}
+{{- if and (gt (int .Values.replicas) (int .Values.founders)) (not (include "tenure.flag" .Values.manageMembers)) }}
 # This Job adds the pods beyond the founders as members. Adding a member again changes nothing.
 # It is no hook of Helm: with --wait, hooks run when all pods are ready, and a pod is ready only after it was added.
 apiVersion: batch/v1
@@ -30,9 +30,10 @@ spec:
   backoffLimit: 20
   template:
     metadata:
-      labels: {{- include "tenure.labels" . | nindent 8 }}
+      labels: {{- include "tenure.jobLabels" . | nindent 8 }}
     spec:
       {{- include "tenure.pod" . | nindent 6 }}
+      serviceAccountName: {{ quote .Values.serviceAccountName }}
       automountServiceAccountToken: false
       restartPolicy: OnFailure
       # Members change one at a time, and so these containers run one after the other.
@@ -46,8 +47,7 @@ spec:
       containers:
         - name: status
           {{- include "tenure.clusterCommand" (list . "status") | nindent 10 }}
-      {{- if not .Values.security.insecure }}
-      volumes:
-        - {{ include "tenure.adminVolume" . | indent 10 | trim }}
+      {{- with include "tenure.adminVolume" (list . false) }}
+      volumes: {{- indent 8 . }}
       {{- end }}
 {{- end }}

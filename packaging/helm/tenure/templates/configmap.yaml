@@ -1,15 +1,14 @@
-{{- if or (lt (int .Values.founders) 1) (lt (int .Values.replicas) (int .Values.founders)) }}
-{{- fail "founders must be at least 1 and at most replicas, because founding a cluster needs every founder" }}
-{{- end }}
+{{- /* `helm template` prints no notes, so the warnings are repeated here. */ -}}
+{{- include "tenure.warnings" . | replace "\n" "\n# " }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "tenure.name" . }}
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "tenure.labels" . | nindent 4 }}
-# Each pod reads the file with its own name, so it needs no shell to work out its node id.
-data:
-  {{- range until (int .Values.replicas) }}
-  {{ include "tenure.name" $ }}-{{ add1 . }}.toml: |
-    {{- include "tenure.config" (list $ (add1 .)) | nindent 4 }}
+  {{- include "tenure.metadata" (list . "") | nindent 2 }}
+  {{- with include "tenure.replacement" . }}
+  annotations:
+    # This tells later upgrades that the restore or recovery is not new.
+    tenure.dev/replacement: {{ quote . }}
   {{- end }}
+{{- with include "tenure.configFiles" . }}
+data: {{- indent 2 . }}
+{{- end }}

@@ -1,16 +1,25 @@
-{{- $security := .Values.security }}
-{{- $memberSecrets := and (not $security.insecure) $security.memberTlsSecrets }}
-{{- $sharedSecret := and (not $security.insecure) $security.existingSecret }}
-{{- if not (or $security.insecure $memberSecrets $sharedSecret) }}
-{{- fail "security.existingSecret or security.memberTlsSecrets must name the Secrets with the certificates of the members" }}
+{{/*
+Returns a readiness probe if this upgrade enables or disables TLS in one step. The first restarted pods then cannot talk
+to the others, and the rollout would wait for them forever. So they count as ready until pod 1, the last, has switched.
+*/}}
+{{- define "tenure.tlsSwitchProbe" -}}
+{{- $name := include "tenure.name" . }}
+{{- $old := dig "data" (print $name "-1.toml") "" (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
+{{- $new := include "tenure.config" (list . 1 1) }}
+{{- $hadTls := contains "\n[security]" $old }}
+{{- if and $old (ne $hadTls (contains "\n[security]" $new)) (not (contains "mode = \"accept\"" (print $old $new))) }}
+exec:
+  command:
+    - sh
+    - -c
+    - >-
+      unset TENURE_CA TENURE_CERT TENURE_KEY; tenured health ||
+      tenure cluster status --timeout 1s --endpoints {{ include "tenure.host" (list . 1) }}:7400
+      {{- if $hadTls }} 2>&1 | grep 'requires TLS'{{ end }}
 {{- end }}
-{{- if and $memberSecrets (not (contains "{id}" (toString $memberSecrets))) }}
-{{- fail "security.memberTlsSecrets must contain {id}, which stands for the node id, as in \"tenure-member-{id}\"" }}
 {{- end }}
-{{- $strategy := .Values.updateStrategy | default "RollingUpdate" }}
-{{- if not (has $strategy (list "RollingUpdate" "OnDelete")) }}
-{{- fail (printf "updateStrategy must be RollingUpdate or OnDelete, not %s" (toJson $strategy)) }}
-{{- end -}}
+
+{{- $v := include "tenure.values" . | fromYaml -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -24,7 +33,7 @@ spec:
   ordinals: {start: 1}
   # A pod is ready only with a majority. If pods started in order, the first would wait for the second for ever.
   podManagementPolicy: Parallel
-  {{- if eq $strategy "OnDelete" }}
+  {{- if $v.onDelete }}
   updateStrategy:
     type: OnDelete
     # Kubernetes has filled this in for the default strategy, and refuses to keep it beside another one.
@@ -35,14 +44,16 @@ spec:
   template:
     metadata:
       labels: {{- include "tenure.selector" . | nindent 8 }}
+        {{- include "tenure.podLabels" . | indent 8 }}
       annotations:
         # A new configuration restarts the pods, but a new number of replicas alone does not change this sum.
-        checksum/config: {{ include "tenure.config" (list . 1) | sha256sum | quote }}
+        checksum/config: {{ include "tenure.config" (list . 1 .Values.founders) | sha256sum | quote }}
         {{- range $key, $value := .Values.podAnnotations }}
         {{ $key }}: {{ quote $value }}
         {{- end }}
     spec:
       {{- include "tenure.pod" . | nindent 6 }}
+      serviceAccountName: {{ quote .Values.serviceAccountName }}
       automountServiceAccountToken: {{ .Values.automountServiceAccountToken }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
@@ -53,7 +64,7 @@ spec:
         podAntiAffinity:
           {{- $selector := dict "matchLabels" (include "tenure.selector" . | fromYaml) }}
           {{- $term := dict "topologyKey" .Values.antiAffinity.topologyKey "labelSelector" $selector }}
-          {{- if .Values.antiAffinity.required }}
+          {{- if include "tenure.flag" .Values.antiAffinity.required }}
           requiredDuringSchedulingIgnoredDuringExecution:
             - {{ toJson $term }}
           {{- else }}
@@ -61,13 +72,39 @@ spec:
             - weight: 100
               podAffinityTerm: {{ toJson $term }}
           {{- end }}
-      containers:
-        - name: tenured
+      {{- if include "tenure.replacement" . }}
+      initContainers:
+        - name: prepare-data
           {{- include "tenure.container" . | nindent 10 }}
-          command: [tenured, serve, --config, "/etc/tenure/config/$(POD_NAME).toml"]
+          {{- include "tenure.script" (list . "prepare-data") | nindent 10 }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - {name: TMPDIR, value: /var/lib/tenure}
+            {{- include "tenure.clientEnv" . | indent 12 }}
+          envFrom: {{ toJson .Values.envFrom }}
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/tenure}
+            {{- include "tenure.fileMounts" . | indent 12 }}
+            {{- include "tenure.adminMount" . | indent 12 }}
+      {{- end }}
+      containers:
+        - name: tenured
+          {{- include "tenure.container" . | nindent 10 }}
+          {{- if $v.manageMembers }}
+          {{- include "tenure.script" (list . "serve") | nindent 10 }}
+          {{- else }}
+          command: [tenured, serve, --config, "/etc/tenure/config/$(POD_NAME).toml"]
+          {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- if or $v.manageMembers $v.generate }}
+            - name: TENURE_ENDPOINTS
+              value: $(POD_NAME).{{ include "tenure.name" . }}-members.{{ .Release.Namespace }}.svc:7400
+            {{- include "tenure.clientEnv" . | indent 12 }}
+            {{- end }}
           envFrom: {{ toJson .Values.envFrom }}
           resources: {{ toJson .Values.resources }}
           ports:
@@ -85,47 +122,23 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            {{- include "tenure.tlsSwitchProbe" . | default "\nhttpGet: {path: /readyz, port: http}" | indent 12 }}
             periodSeconds: 2
             timeoutSeconds: 2
           volumeMounts:
             - {name: data, mountPath: /var/lib/tenure}
             - {name: config, mountPath: /etc/tenure/config, readOnly: true}
-            {{- if $memberSecrets }}
-            - {name: members, mountPath: /etc/tenure/members, readOnly: true}
-            {{- end }}
-            {{- if $sharedSecret }}
-            # The whole Secret is mounted, because Kubernetes never updates a file that is mounted by subPath.
-            - {name: secret, mountPath: /etc/tenure/secret, readOnly: true}
+            {{- include "tenure.fileMounts" . | indent 12 }}
+            {{- if $v.mountsAdmin }}
+            {{- include "tenure.adminMount" . | indent 12 }}
             {{- end }}
       volumes:
         - name: config
           configMap:
             name: {{ include "tenure.name" . }}
-        {{- if $memberSecrets }}
-        # All pods of a StatefulSet have the same volumes, so each gets the Secrets of all members.
-        - name: members
-          projected:
-            defaultMode: 288
-            sources:
-              {{- range until (int .Values.replicas) }}
-              {{- $id := add1 . }}
-              - secret:
-                  name: {{ replace "{id}" (toString $id) $memberSecrets | quote }}
-                  # A new member whose certificate is not issued yet must not keep the others from starting.
-                  optional: {{ gt $id (int $.Values.founders) }}
-                  items:
-                    {{- range list "tls.crt" "tls.key" "ca.crt" }}
-                    - {key: {{ . }}, path: {{ $id }}/{{ . }}}
-                    {{- end }}
-              {{- end }}
-        {{- end }}
-        {{- if $sharedSecret }}
-        - name: secret
-          secret:
-            secretName: {{ quote $sharedSecret }}
-            # This is 0440 in octal.
-            defaultMode: 288
+        {{- include "tenure.fileVolumes" (list . false) | indent 8 }}
+        {{- if $v.mountsAdmin }}
+        {{- include "tenure.adminVolume" (list . true) | indent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1

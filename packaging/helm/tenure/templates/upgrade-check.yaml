@@ -1,65 +1,67 @@
-{{- if ne (toString .Values.upgradeCheck) "false" }}
-{{- $security := .Values.security }}
-{{- $hasAdmin := and (not $security.insecure) (or $security.adminSecret $security.adminTlsSecret) }}
-# Kubernetes restarts the highest pod without a look at the others, and asks no disruption budget. So this Job stops an
-# upgrade of a cluster that already lacks a replica. It sees the new values and the old cluster, and Helm runs it again
-# for a rollback, so it relies on no pods but the founders.
+{{/* Returns the path prefixes of files that a replica may have although this Job does not, separated by spaces. */}}
+{{- define "tenure.uncheckedPaths" -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "tenure.name" .) }}
+{{- if or (not $live) (contains "/charts/" .Template.BasePath) }}
+{{- /* Rendered manifests and parent charts may bring new Secrets, which are applied only after this Job. */ -}}
+/
+{{- else -}}
+/var/lib/tenure/ /var/run/secrets/ /vault/
+{{- /* A post-renderer may have added volumes. */}}
+{{- range (first $live.spec.template.spec.containers).volumeMounts }}
+{{- if not (has .name (list "data" "config" "members" "secret" "admin" "restore")) }} {{ .mountPath }}{{ end }}
+{{- end }}
+{{- /* cert-manager may issue a new member's certificate later. */}}
+{{- range untilStep (int .Values.founders) (int .Values.replicas) 1 }} /etc/tenure/members/{{ add1 . }}/{{ end }}
+{{- end }}
+{{- end }}
+
+{{- $v := include "tenure.values" . | fromYaml }}
+{{- if and (or $v.upgradeCheck $v.manageMembers) (int .Values.replicas) }}
+{{- /* Without security.generate, an installation runs no hook, because its pull secret may be created later. */}}
+{{- $events := print (ternary "" "pre-install," (empty $v.generate)) "pre-upgrade,pre-rollback" }}
+# This Job sees the new values and the old cluster. Helm stores it, and runs it again for a rollback to this revision.
 apiVersion: batch/v1
 kind: Job
-metadata:
-  name: {{ include "tenure.name" . }}-upgrade-check
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "tenure.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
-    # A Job that has failed stays, because its log says why.
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    helm.sh/hook-output-log-policy: hook-failed
+metadata: {{- include "tenure.hookMetadata" (list . "-upgrade-check" $events 0) | nindent 2 }}
 spec:
-  backoffLimit: 2
+  backoffLimit: 0
   # Helm waits for 300 s by default.
   activeDeadlineSeconds: 280
+  ttlSecondsAfterFinished: 86400
   template:
     metadata:
-      labels: {{- include "tenure.labels" . | nindent 8 }}
+      labels: {{- include "tenure.jobLabels" . | nindent 8 }}
+      # The ConfigMap still has the old configuration, so the pod carries the new one.
+      annotations: {{- include "tenure.configFiles" . | indent 8 }}
     spec:
       {{- include "tenure.pod" . | nindent 6 }}
+      serviceAccountName: {{ quote .Values.serviceAccountName }}
       automountServiceAccountToken: false
       restartPolicy: Never
       containers:
         - name: check
           {{- include "tenure.jobContainer" . | nindent 10 }}
-          command:
-            - sh
-            - -c
-            - |
-              refuse() {
-                  echo "Nothing was changed: $1. To repair a cluster by this upgrade or rollback, give Helm --no-hooks."
-                  exit 1
-              }
-              # The pods beyond the new number of replicas go all at once. A removed member is never ready.
-              for id in {{ untilStep (int (add .Values.replicas 1)) (int (add .Values.replicas 5)) 1 | join " " }}; do
-                  ! tenured health --addr "{{ include "tenure.host" (list . "${id}") }}:7402" >/dev/null 2>&1 ||
-                      refuse "replica $id is still a member and would lose its pod, so first run: tenure cluster remove-member $id"
-              done
-              # A cluster in the middle of a rolling update is whole for a moment between two pods.
-              for _ in 1 2 3 4 5 6; do
-                  {{- if or $security.insecure $hasAdmin }}
-                  tenure cluster health {{ include "tenure.clientOptions" . | fromYamlArray | join " " }} ||
-                      refuse "the cluster is not healthy, or this Job cannot ask it"
-                  {{- else }}
-                  {{- /* A cluster without the certificate of a user has only its founders, whose readiness is public. */}}
-                  {{- range until (int .Values.founders) }}
-                  tenured health --addr {{ include "tenure.host" (list $ (add1 .)) }}:7402 ||
-                      refuse "replica {{ add1 . }} is not ready, so the restart of another could take the majority away"
-                  {{- end }}
-                  {{- end }}
-                  sleep 1
-              done
-          {{- if $hasAdmin }}
+          {{- $scripts := ternary (list . "check-config" "check-cluster") (list . "check-cluster") $v.upgradeCheck }}
+          {{- include "tenure.script" $scripts | nindent 10 }}
+          env:
+            {{- include "tenure.jobEnv" . | indent 12 }}
+            {{- include "tenure.env" (dict
+              "REPLICAS" (int .Values.replicas) "FOUNDERS" (int .Values.founders)
+              "PROBED_IDS" (seq (int (add .Values.replicas 4))) "UNCHECKED_PATHS" (include "tenure.uncheckedPaths" .)
+              "MANAGE_MEMBERS" $v.manageMembers "ACCEPTS_PLAINTEXT" $v.acceptsPlaintext
+              "UPGRADE_CHECK" $v.upgradeCheck "PROTECT_QUORUM" (and $v.upgradeCheck (not $v.onDelete))
+            ) | indent 12 }}
           volumeMounts:
-            - {name: secret, mountPath: /etc/tenure/secret, readOnly: true}
+            - {name: config, mountPath: /etc/tenure/config, readOnly: true}
+            {{- include "tenure.fileMounts" . | indent 12 }}
+            {{- include "tenure.adminMount" . | indent 12 }}
       volumes:
-        - {{ include "tenure.adminVolume" . | indent 10 | trim }}
-          {{- end }}
+        - name: config
+          downwardAPI:
+            items:
+              {{- range $file, $_ := include "tenure.configFiles" . | fromYaml }}
+              - {path: {{ $file }}, fieldRef: {fieldPath: "metadata.annotations['{{ $file }}']"}}
+              {{- end }}
+        {{- include "tenure.fileVolumes" (list . true) | indent 8 }}
+        {{- include "tenure.adminVolume" (list . true) | indent 8 }}
 {{- end }}

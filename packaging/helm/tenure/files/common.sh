@@ -1,0 +1,31 @@
+# shellcheck shell=sh
+# Every script of the chart starts with this file. The scripts need only a POSIX shell and coreutils. Those that run
+# with default values use only commands of Tenure 0.1.1, because image.tag may select an older image.
+set -u
+
+host() { echo "$NAME-$1.$NAME-members.$NAMESPACE.svc"; }
+service() { echo "$NAME.$NAMESPACE.svc:7400"; }
+is_ready() { tenured health --addr "$(host "$1"):7402" >/dev/null 2>&1; }
+count() { echo "$#"; }
+
+# has LIST WORD succeeds if the space-separated list contains the word.
+has() { case " $1 " in *" $2 "*) return 0 ;; *) return 1 ;; esac; }
+
+# cluster_at ENDPOINT prints the ID of the cluster that responds there, or nothing.
+cluster_at() {
+    tenure cluster status --output table --timeout 5s --endpoints "$1" 2>/dev/null | {
+        read -r _ id _ && [ "$id" != -, ] && echo "${id%,}"
+    }
+}
+
+# set_aside LABEL renames the data directory. No script ever deletes data.
+set_aside() {
+    aside=/var/lib/tenure/$1-$(cat /proc/sys/kernel/random/uuid)
+    mv /var/lib/tenure/data "$aside" || exit 1
+    echo "Moved the old data to $aside."
+}
+
+reject() {
+    echo "Nothing was changed: $*"
+    exit 1
+}

@@ -1,0 +1,42 @@
+# shellcheck shell=sh
+# Restores or recovers the data directory before the replica starts. The values stay in the release, so this runs at
+# every later start too. It never touches the data of a cluster other than REPLACED_CLUSTER.
+data=/var/lib/tenure/data
+
+belongs_to() { grep -qs "\"cluster_id\": \"$1\"" "$data/identity.json"; }
+has_old_data() { belongs_to "$REPLACED_CLUSTER"; }
+is_prepared() { [ -e "$data/restored.backup" ] || [ -e "$data/restored.pending" ]; }
+new_cluster_serves() { serving=$(cluster_at "$(service)") && [ "$serving" != "$REPLACED_CLUSTER" ]; }
+# An earlier attempt may have prepared the directory from another backup.
+clear_directory() { if has_old_data || is_prepared; then set_aside replaced; fi; }
+
+# Kubernetes restarts this container when the attempts run out.
+retry() {
+    attempts=60
+    until "$@"; do
+        attempts=$((attempts - 1))
+        [ "$attempts" -gt 0 ] || exit 1
+        sleep 2
+    done
+}
+
+if belongs_to '..*' && ! has_old_data; then
+    echo "Keeping the data: neither restore.overwrite nor recover.cluster names this replica's cluster."
+elif new_cluster_serves; then
+    # The replica joins as an empty one, and needs no backup.
+    clear_directory
+elif [ "$RESTORE_FROM" ]; then
+    tenured check --backup "$RESTORE_FROM" || exit 1
+    clear_directory
+    tenured restore "$RESTORE_FROM" --data-dir "$data"
+elif is_prepared && has "$SURVIVORS" "${POD_NAME##*-}"; then
+    echo "The data is already recovered."
+elif has_old_data && has "$SURVIVORS" "${POD_NAME##*-}"; then
+    # The command fails until the other old pods have stopped.
+    for id in $SURVIVORS; do set -- "$@" --survivors "$id"; done
+    retry tenured recover --data-dir "$data" "$@"
+else
+    echo "Waiting for the recovered cluster. If replicas $SURVIVORS have no data, restore a backup instead."
+    retry new_cluster_serves
+    clear_directory
+fi

@@ -1,0 +1,71 @@
+"""Upgrades from the previous chart, mistakes in values, and their repair."""
+
+import time
+
+from pods.commands import fails, within
+from pods.layout import CHART, PREVIOUS_CHART, REPOSITORY
+from pods.network import silenced
+from pods.release import Release
+from pods.scenes import scene
+from pods.workload import Workload
+
+SECRET = "--set=security.existingSecret=tenure-members"
+
+
+@scene(needs_previous=True)
+def upgrade_and_rollback() -> None:
+    """No lease is lost, even if a value is wrong."""
+    with Release("upgrade") as release:
+        release.create_certificates()
+        release.install(SECRET, "--wait", chart=PREVIOUS_CHART)
+        with Workload(release) as workload:
+            release.upgrade("--wait")
+            configuration = release.get("configmap/tenure")["data"]
+            assert "log_level" in release.rejection("upgrade-check", "--set=extraConfig=log_levl = 'debug'")
+            assert "No such file" in release.rejection("upgrade-check", "--set=security.existingSecret=typo")
+            assert release.get("configmap/tenure")["data"] == configuration
+            # No check finds that the first new pod fits on no node, so the rollback must pass without that pod.
+            release.upgrade("--set=resources.requests.cpu=1000")
+            within(60, lambda: release.get("pod/tenure-3")["status"]["phase"] == "Pending", "pod 3 is stuck")
+            for revision in ("2", "1"):
+                release.helm("rollback", "tenure", revision, "--wait")
+            workload.assert_undisturbed()
+
+
+@scene()
+def repairs() -> None:
+    """An upgrade repairs a failed installation, and switches TLS off and on in one step."""
+    with Release("repairs") as release:
+        release.create_certificates()
+        release.install("--set=security.existingSecret=typo")
+        within(60, lambda: release.get("statefulset/tenure")["status"]["replicas"] == 3, "the pods exist")
+        release.upgrade(SECRET, "--wait")
+        for insecure in ("true", "false"):
+            release.upgrade(f"--set=security.insecure={insecure}", "--no-hooks", "--wait")
+        within(60, lambda: release.tenure("cluster", "health"), "the cluster is healthy with TLS")
+
+
+@scene()
+def rendered_manifests() -> None:
+    """The check passes before the first sync, and can be applied again with other values."""
+    with Release("rendered") as release:
+        for policy in ("Never", "IfNotPresent"):
+            values = f"--set=image.repository={REPOSITORY},image.pullPolicy={policy}"
+            job = release.helm("template", "tenure", CHART, SECRET, values, "-s", "templates/upgrade-check.yaml")
+            release.kubectl("apply", "-f", "-", stdin=job)
+        release.kubectl("wait", "--for=condition=Complete", "jobs", "--all", "--timeout=100s")
+
+
+@scene()
+def no_second_cluster() -> None:
+    """The only founder loses its volume after the cluster has grown, and then cannot reach the other pods."""
+    with Release("split", None) as release:
+        release.install("--set=security.insecure=true,founders=1,replicas=1", "--wait")
+        release.upgrade("--set=replicas=3", "--wait", "--wait-for-jobs")
+        release.tenure("acquire", "lock", "--holder=first", "--duration=1h")
+        with silenced(release.node_of(2), release.node_of(3)):
+            release.kubectl("delete", "pvc/data-tenure-1", "pod/tenure-1")
+            within(120, lambda: "waiting for every" in release.kubectl("logs", "tenure-1"), "pod 1 waits")
+        time.sleep(10)
+        fails(lambda: release.tenure("acquire", "lock", "--holder=second", replicas=[1]))
+        assert release.ask("get", "lock", replicas=[2, 3])["status"]["holder"] == "first"
