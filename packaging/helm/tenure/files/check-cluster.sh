@@ -84,6 +84,7 @@ if [ "$ACCEPTS_PLAINTEXT" ] && ! rows status >/dev/null; then unset TENURE_CA TE
 if [ "$REPLACED_CLUSTER" ] && [ "$(cluster_at "$TENURE_ENDPOINTS")" = "$REPLACED_CLUSTER" ]; then exit 0; fi
 
 await_stable_cluster
+[ "$healthy" ] || require_network
 # With upgradeCheck=false, only a scale-down is checked.
 if [ "$problem" ] && [ "$UPGRADE_CHECK$surplus" ]; then
     [ -z "$HAS_ACCESS" ] || tenure cluster health --output table --timeout 5s

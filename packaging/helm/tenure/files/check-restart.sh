@@ -17,6 +17,7 @@ require_no_silent_pod() {
     done
 }
 
+require_network
 if [ -z "$REPLACES" ]; then
     require_no_quorum "It was down when this upgrade began: retry the upgrade."
 elif [ "$RESTORE_FROM" ]; then

@@ -29,3 +29,8 @@ reject() {
     echo "Nothing was changed: $*"
     exit 1
 }
+
+# A Job that is cut off from the network must not conclude that the cluster is down.
+require_network() {
+    getent hosts kubernetes.default.svc >/dev/null || reject "this Job cannot resolve DNS names, so it sees no replica."
+}

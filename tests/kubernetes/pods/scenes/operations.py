@@ -24,7 +24,8 @@ def cluster_id(release: Release) -> str:
 
 
 def assert_usual_names(release: Release, certificate: str) -> None:
-    for name in ("localhost", "tenure", "tenure.tenure", "tenure.tenure.svc.cluster.local", "tenure-members.tenure.svc"):
+    names = ("localhost", "tenure", "tenure.tenure", "tenure.tenure.svc.cluster.local", "tenure-members.tenure.svc")
+    for name in names:
         assert "does match" in release.run("openssl", "x509", "-noout", "-checkhost", name, stdin=certificate), name
 
 
