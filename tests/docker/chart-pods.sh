@@ -193,6 +193,9 @@ test_networks() {
     within 120 "the check blocks the repair of the highest pod" run_job upgrade-check
     render --set "$issued"
     within 120 "the check refuses ready founders without the certificate of a user" run_job upgrade-check
+    render --set "$issued,replicas=4,security.adminTlsSecret=admin"
+    start_replicas 4
+    await_pods 6 4
     stop_replica 1
     must "the check passes a cluster without a founder" check_refuses "replica 1 is not ready"
     say "with certificates, the check passed a whole cluster, and refused a missing replica and the loss of a member"

@@ -158,7 +158,11 @@ test_pods() {
     need_docker
     need_base_image
     need_chart_tools
+    # The founders start with the configuration from before the cluster grew.
+    render --set "$secure"
+    cp -r "$mounts/config" "$scratch/founders"
     render --set "$grown"
+    cp "$scratch"/founders/* "$mounts/config"
     cp -r "$mounts/secret" "$mounts/admin"
     chmod -R a+rX "$mounts"
     user=$(field StatefulSet '.spec.template.spec.securityContext | "\(.runAsUser):\(.runAsGroup)"')
