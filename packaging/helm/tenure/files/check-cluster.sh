@@ -78,13 +78,27 @@ await_stable_cluster() {
     problem="the health of the replicas keeps changing. Wait until the current rollout has finished."
 }
 
+# A rollback or a rendered manifest has a roster that was computed without seeing the current pods.
+require_no_second_cluster() {
+    [ -e "/etc/tenure/old-config/$NAME-$((ROSTER + 1)).toml" ] || return 0
+    grep -qx 'bootstrap = true' "/etc/tenure/config/$NAME-1.toml" || return 0
+    for id in $NODE_IDS; do
+        [ -z "$(cluster_at "$(host "$id"):7400")" ] || return 0
+    done
+    reject "the cluster is down, and no remaining pod reports any data, so they could bootstrap a second cluster.
+Repair the cluster before you lower replicas, or upgrade with bootstrap=false."
+}
+
 # A cluster that is about to accept TLS does not support it yet.
 if [ "$ACCEPTS_PLAINTEXT" ] && ! rows status >/dev/null; then unset TENURE_CA TENURE_CERT TENURE_KEY; fi
 # A restore or recovery replaces the cluster, so its health does not matter.
 if [ "$REPLACED_CLUSTER" ] && [ "$(cluster_at "$TENURE_ENDPOINTS")" = "$REPLACED_CLUSTER" ]; then exit 0; fi
 
 await_stable_cluster
-[ "$healthy" ] || require_network
+if [ -z "$healthy" ]; then
+    require_network
+    require_no_second_cluster
+fi
 # With upgradeCheck=false, only a scale-down is checked.
 if [ "$problem" ] && [ "$UPGRADE_CHECK$surplus" ]; then
     [ -z "$HAS_ACCESS" ] || tenure cluster health --output table --timeout 5s

@@ -1,4 +1,4 @@
-{{/* Returns the configuration of a replica. It takes a list of the root context, the node id and the number of pods. */}}
+{{/* Returns the configuration of a replica. It takes a list of the root context, the node id and the roster. */}}
 {{- define "tenure.config" -}}
 {{- $root := first . }}
 {{- $id := index . 1 }}
@@ -87,9 +87,10 @@ keep = {{ $v.backup.keep | default 24 | int }}
 
 {{/* Returns the configuration files of all replicas as a YAML mapping. Each is named after its pod. */}}
 {{- define "tenure.configFiles" -}}
-{{- range until (int .Values.replicas) }}
+{{- $roster := include "tenure.roster" . | int }}
+{{- range until $roster }}
 {{ include "tenure.name" $ }}-{{ add1 . }}.toml: |
-  {{- include "tenure.config" (list $ (add1 .) $.Values.replicas) | nindent 2 }}
+  {{- include "tenure.config" (list $ (add1 .) $roster) | nindent 2 }}
 {{- end }}
 {{- end }}
 
@@ -98,5 +99,13 @@ keep = {{ $v.backup.keep | default 24 | int }}
 {{- $v := include "tenure.values" . | fromYaml }}
 {{- if or $v.restoreFrom $v.survivors }}
 {{- pick $v "restoreFrom" "restoreSecret" "survivors" "replacedCluster" | toJson | sha256sum | trunc 16 }}
+{{- end }}
+{{- end }}
+
+{{/* Returns "true" if the values request a restore or recovery that no earlier revision has applied. */}}
+{{- define "tenure.isNewReplacement" -}}
+{{- with include "tenure.replacement" . }}
+{{- $live := lookup "v1" "ConfigMap" $.Release.Namespace (include "tenure.name" $) }}
+{{- if ne . (dig "metadata" "annotations" "tenure.dev/replacement" "" $live) }}true{{ end }}
 {{- end }}
 {{- end }}

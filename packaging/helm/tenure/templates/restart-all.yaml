@@ -5,8 +5,7 @@ recovery and the repair of a cluster without any ready pod must restart all pods
 {{- $v := include "tenure.values" . | fromYaml }}
 {{- $name := include "tenure.name" . }}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- $applied := dig "metadata" "annotations" "tenure.dev/replacement" "" (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
-{{- $replaces := not (has (include "tenure.replacement" .) (list "" $applied)) }}
+{{- $replaces := eq (include "tenure.isNewReplacement" .) "true" }}
 {{- $isDown := and (dig "status" "replicas" 0 $live) (not (dig "status" "readyReplicas" 0 $live)) }}
 {{- $repairs := and $isDown $v.upgradeCheck (not $v.onDelete) }}
 {{- $keepsClaims := eq (dig "spec" "persistentVolumeClaimRetentionPolicy" "whenDeleted" "Retain" $live) "Retain" }}

@@ -15,14 +15,18 @@
 {{- end }}
 {{- end }}
 
+{{/* Returns the Job. It takes a list of the root context, the name's suffix, the events and the roster. */}}
+{{- define "tenure.checkJob" -}}
+{{- $metadata := include "tenure.hookMetadata" (append (initial .) 0) }}
+{{- $roster := last . }}
+{{- with first . }}
 {{- $v := include "tenure.values" . | fromYaml }}
-{{- if and (or $v.upgradeCheck $v.manageMembers) (int .Values.replicas) }}
-{{- /* Without security.generate, an installation runs no hook, because its pull secret may be created later. */}}
-{{- $events := print (ternary "" "pre-install," (empty $v.generate)) "pre-upgrade,pre-rollback" }}
+{{- $files := include "tenure.configFiles" . }}
+---
 # This Job sees the new values and the old cluster. Helm stores it, and runs it again for a rollback to this revision.
 apiVersion: batch/v1
 kind: Job
-metadata: {{- include "tenure.hookMetadata" (list . "-upgrade-check" $events 0) | nindent 2 }}
+metadata: {{- nindent 2 $metadata }}
 spec:
   backoffLimit: 0
   # Helm waits for 300 s by default.
@@ -32,7 +36,7 @@ spec:
     metadata:
       labels: {{- include "tenure.jobLabels" . | nindent 8 }}
       # The ConfigMap still has the old configuration, so the pod carries the new one.
-      annotations: {{- include "tenure.configFiles" . | indent 8 }}
+      annotations: {{- indent 8 $files }}
     spec:
       {{- include "tenure.pod" . | nindent 6 }}
       serviceAccountName: {{ quote .Values.serviceAccountName }}
@@ -46,22 +50,42 @@ spec:
           env:
             {{- include "tenure.jobEnv" . | indent 12 }}
             {{- include "tenure.env" (dict
-              "REPLICAS" (int .Values.replicas) "FOUNDERS" (int .Values.founders)
+              "REPLICAS" (int .Values.replicas) "FOUNDERS" (int .Values.founders) "ROSTER" $roster
               "PROBED_IDS" (seq (int (add .Values.replicas 4))) "UNCHECKED_PATHS" (include "tenure.uncheckedPaths" .)
               "MANAGE_MEMBERS" $v.manageMembers "ACCEPTS_PLAINTEXT" $v.acceptsPlaintext
               "UPGRADE_CHECK" $v.upgradeCheck "PROTECT_QUORUM" (and $v.upgradeCheck (not $v.onDelete))
             ) | indent 12 }}
           volumeMounts:
             - {name: config, mountPath: /etc/tenure/config, readOnly: true}
+            - {name: old-config, mountPath: /etc/tenure/old-config, readOnly: true}
             {{- include "tenure.fileMounts" . | indent 12 }}
             {{- include "tenure.adminMount" . | indent 12 }}
       volumes:
+        - name: old-config
+          configMap: {name: {{ include "tenure.name" . }}, optional: true}
         - name: config
           downwardAPI:
             items:
-              {{- range $file, $_ := include "tenure.configFiles" . | fromYaml }}
+              {{- range $file, $_ := fromYaml $files }}
               - {path: {{ $file }}, fieldRef: {fieldPath: "metadata.annotations['{{ $file }}']"}}
               {{- end }}
         {{- include "tenure.fileVolumes" (list . true) | indent 8 }}
         {{- include "tenure.adminVolume" (list . true) | indent 8 }}
+{{- end }}
+{{- end }}
+
+{{- $v := include "tenure.values" . | fromYaml }}
+{{- if and (or $v.upgradeCheck $v.manageMembers) (int .Values.replicas) }}
+{{- /* Without security.generate, an installation runs no hook, because its pull secret may be created later. */}}
+{{- $events := ternary "pre-upgrade" "pre-install,pre-upgrade" (empty $v.generate) }}
+{{- $roster := include "tenure.roster" . | int }}
+{{- $recorded := include "tenure.recordedRoster" . | int }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "tenure.name" .) }}
+{{- if and (lt $roster $recorded) (not (dig "status" "readyReplicas" 0 $live)) }}
+{{- /* The smaller roster is known to be safe now, but not at the time of a rollback. */}}
+{{- include "tenure.checkJob" (list . "-upgrade-check" $events $recorded) }}
+{{- include "tenure.checkJob" (list . "-rollback-check" "pre-rollback" $roster) }}
+{{- else }}
+{{- include "tenure.checkJob" (list . "-upgrade-check" (print $events ",pre-rollback") $roster) }}
+{{- end }}
 {{- end }}

@@ -1,5 +1,6 @@
 """Upgrades from the previous chart, mistakes in values, and their repair."""
 
+import re
 import time
 
 from pods.commands import fails, within
@@ -69,3 +70,42 @@ def no_second_cluster() -> None:
         time.sleep(10)
         fails(lambda: release.tenure("acquire", "lock", "--holder=second", replicas=[1]))
         assert release.ask("get", "lock", replicas=[2, 3])["status"]["holder"] == "first"
+
+
+def assert_no_bootstrap(release: Release) -> None:
+    def decision() -> list[str]:
+        return re.findall("waiting for every|founding the cluster", release.kubectl("logs", "tenure-1"))
+
+    within(120, lambda: release.get("statefulset/tenure")["status"]["replicas"] == 1, "only pod 1 remains")
+    # Only a new pod is certain to have the new configuration.
+    release.kubectl("delete", "pod/tenure-1", "pvc/data-tenure-1")
+    assert "founding the cluster" not in within(120, decision, "pod 1 starts"), "pod 1 bootstrapped a second cluster"
+
+
+@scene()
+def shrink_while_down() -> None:
+    """An empty pod bootstraps after a failed installation, but not while removed pods have a cluster's data."""
+    with Release("shrink", None) as release:
+        release.install("--set=security.insecure=true,resources.requests.cpu=1000")
+        within(60, lambda: release.get("statefulset/tenure")["status"]["replicas"] == 3, "the pods exist")
+        release.upgrade("--set=founders=1,replicas=1,resources.requests.cpu=250m", "--wait")
+        release.upgrade("--set=replicas=3", "--no-hooks", "--wait", "--wait-for-jobs")
+        release.tenure("acquire", "lock", "--holder=first", "--duration=1h")
+
+        release.kubectl("scale", "statefulset/tenure", "--replicas=0")
+        release.kubectl("delete", "pvc/data-tenure-1")
+        within(120, lambda: not release.get("statefulset/tenure")["status"]["replicas"], "all replicas stop")
+        release.upgrade("--set=replicas=1")
+        assert_no_bootstrap(release)
+        fails(lambda: release.helm("rollback", "tenure", "2"))
+        assert "a second cluster" in release.kubectl("logs", "job/tenure-rollback-check")
+
+        release.upgrade("--set=replicas=3", "--no-hooks")
+        within(120, lambda: release.get("statefulset/tenure")["status"].get("readyReplicas"), "the cluster serves")
+        assert release.ask("get", "lock", replicas=[2, 3])["status"]["holder"] == "first"
+        release.upgrade("--set=replicas=0")
+        assert "data-tenure-2 data-tenure-3" in release.upgrade("--set=replicas=1", "--no-hooks")
+        assert_no_bootstrap(release)
+
+        release.kubectl("delete", "pvc/data-tenure-2", "pvc/data-tenure-3")
+        release.upgrade("--wait")

@@ -1,0 +1,34 @@
+{{/*
+The roster is the number of pods that must respond and be empty before a cluster is bootstrapped. It exceeds `replicas`
+while removed pods may still have the cluster's data. The ConfigMap records it by having one file for each of them.
+*/}}
+{{- define "tenure.recordedRoster" -}}
+{{- $name := include "tenure.name" . }}
+{{- $files := (lookup "v1" "ConfigMap" .Release.Namespace $name).data | default dict | keys | join " " }}
+{{- regexFindAll (print $name "-[0-9]+\\.toml") $files -1 | len }}
+{{- end }}
+
+{{/* Returns the roster of this revision. */}}
+{{- define "tenure.roster" -}}
+{{- $name := include "tenure.name" . }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $pods := max (dig "spec" "replicas" 0 $live) (dig "status" "replicas" 0 $live) }}
+{{- $roster := int .Values.replicas }}
+{{- if and $roster $pods (include "tenure.isNewReplacement" .) }}
+{{- /* The check before a restore or recovery asks the old pods. */}}
+{{- else if dig "status" "readyReplicas" 0 $live }}
+{{- /* The current pods have quorum, so those that were removed earlier cannot have one. */}}
+{{- $roster = max $roster $pods }}
+{{- else if not $roster }}
+{{- $roster = include "tenure.recordedRoster" . }}
+{{- else }}
+{{- /* Claims are read only in this rare case, because Helm fails if its user lacks that permission. */}}
+{{- range untilStep $roster (include "tenure.recordedRoster" . | int) 1 }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (print "data-" $name "-" (add1 .)) }}
+{{- if dig "spec" "volumeName" "" $claim }}
+{{- $roster = add1 . }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $roster }}
+{{- end }}
