@@ -138,6 +138,12 @@ test_chart() {
     refused replicas template --set "$secure,replicas=three"
     [[ $(template --set "$secure") != *WARNING* ]] || fail "_values.tpl does not know a key of values.yaml"
     [[ $(template --set "$secure,image.tga=1") == *WARNING*image.tga* ]] || fail "an unknown key causes no warning"
+    [[ $(template --set "$secure,backup=true,monitoring.alerts.enabled=true" --set-json 'extraConfig={}') == \
+        *WARNING*backup*WARNING*monitoring.alerts* ]] || fail "values that 0.1.4 ignored cause no warning"
+    render --set "$secure,envFrom[0].secretRef.name=s3" --api-versions batch/v1/Job
+    holds Job '.metadata.name == "tenure-upgrade-check"'
+    holds Job '.spec.template.spec.containers[0].envFrom == [{secretRef: {name: "s3", optional: true}}]'
+    holds StatefulSet '.spec.template.spec.containers[0].envFrom == [{secretRef: {name: "s3"}}]'
     must "the chart's copy of the alert rules is outdated" cmp {packaging/monitoring,"$chart/files"}/alerts.yaml
     [[ $(template --set "$secure,monitoring.podMonitor=true,monitoring.alerts=true") == *PodMonitor*TenureNoMajority* ]] ||
         fail "the monitoring objects are missing"

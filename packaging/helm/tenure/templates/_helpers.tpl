@@ -59,12 +59,13 @@ labels: {{- include "tenure.labels" (first .) | nindent 2 }}
 {{/*
 Returns the metadata of a Job or Pod that is a hook. It takes a list of the root context, the name's suffix, the events
 and the weight. Helm deletes an old hook, but `kubectl apply` would fail to change it. So if the chart is rendered
-without a cluster, the name depends on the values.
+for no particular cluster, the name depends on the values. Helm and Argo CD list the cluster's kinds in the
+capabilities, and plain `helm template` does not.
 */}}
 {{- define "tenure.hookMetadata" -}}
 {{- $root := first . }}
 {{- $name := print (include "tenure.name" $root) (index . 1) }}
-{{- if not (lookup "v1" "ConfigMap" $root.Release.Namespace "kube-root-ca.crt") }}
+{{- if not ($root.Capabilities.APIVersions.Has "batch/v1/Job") }}
 {{- $name = print (trunc 54 $name) "-" (list $root.Values $root.Chart.Version | toJson | sha256sum | trunc 8) }}
 {{- end -}}
 name: {{ $name }}

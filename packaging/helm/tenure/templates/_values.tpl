@@ -10,7 +10,7 @@ Returns the values as YAML, with defaults, real booleans and derived facts. Fail
 {{- define "tenure.values" -}}
 {{- $v := deepCopy (pick .Values "security" "backup" "restore" "recover" "monitoring") }}
 {{- range list "security" "backup" "restore" "recover" "monitoring" }}
-{{- $_ := set $v . (get $v . | default dict) }}
+{{- $_ := set $v . (ternary (get $v .) dict (kindIs "map" (get $v .))) }}
 {{- end }}
 {{- $name := include "tenure.name" . }}
 {{- $security := $v.security }}
@@ -90,11 +90,17 @@ Templates cannot read values.schema.json, so the keys are listed here.
 }}
 {{- $unknown := dict }}
 {{- range $key, $value := .Values }}
-{{- if hasKey $sections $key }}
+{{- if and (hasKey $sections $key) (kindIs "map" $value) }}
 {{- range $inner, $innerValue := $value }}
 {{- if not (has $inner (splitList " " (get $sections $key))) }}
 {{- $_ := set $unknown (print $key "." $inner) $innerValue }}
+{{- else if and (has $inner (list "podMonitor" "alerts")) (kindIs "map" $innerValue) }}
+WARNING: the value "{{ $key }}.{{ $inner }}" has no effect, because it must be true or false.
 {{- end }}
+{{- end }}
+{{- else if hasKey $sections $key }}
+{{- if $value }}
+WARNING: the value {{ toJson $key }} has no effect, because it must be a map with these keys: {{ get $sections $key }}.
 {{- end }}
 {{- else if not (has $key $others) }}
 {{- $_ := set $unknown $key $value }}

@@ -67,7 +67,7 @@ optional, so that it can report a missing Secret instead of waiting for it.
 - name: restore
   secret: {secretName: {{ quote . }}, defaultMode: 288, optional: true}
 {{- end }}
-{{- range $root.Values.extraVolumes }}
+{{- range $root.Values.extraVolumes | default list }}
 - {{ toJson . }}
 {{- end }}
 {{- end }}
@@ -84,7 +84,7 @@ optional, so that it can report a missing Secret instead of waiting for it.
 {{- if $v.restoreSecret }}
 - {name: restore, mountPath: /etc/tenure/restore, readOnly: true}
 {{- end }}
-{{- range .Values.extraVolumeMounts }}
+{{- range .Values.extraVolumeMounts | default list }}
 - {{ toJson . }}
 {{- end }}
 {{- end }}

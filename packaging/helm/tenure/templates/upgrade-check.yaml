@@ -55,6 +55,14 @@ spec:
               "MANAGE_MEMBERS" $v.manageMembers "ACCEPTS_PLAINTEXT" $v.acceptsPlaintext
               "UPGRADE_CHECK" $v.upgradeCheck "PROTECT_QUORUM" (and $v.upgradeCheck (not $v.onDelete))
             ) | indent 12 }}
+          {{- with deepCopy (.Values.envFrom | default list) }}
+          # A source may be created after this Job.
+          envFrom:
+            {{- range . }}
+            {{- $_ := set (or .secretRef .configMapRef dict) "optional" true }}
+            - {{ toJson . }}
+            {{- end }}
+          {{- end }}
           volumeMounts:
             - {name: config, mountPath: /etc/tenure/config, readOnly: true}
             - {name: old-config, mountPath: /etc/tenure/old-config, readOnly: true}

@@ -55,6 +55,7 @@ def everyday_operations() -> None:
     guide = manual(PAGE)
     with Release("tenure", ADMIN, create=False) as release:
         assert "Released the lease" in release.follow(guide, "Install")
+        assert "name: tenure-upgrade-check\n" in release.helm("get", "hooks", "tenure")
         certificate = release.secret("tenure-tls-members")["member-1.pem"]
         assert_usual_names(release, certificate)
         original = cluster_id(release)
