@@ -14,16 +14,17 @@ while removed pods may still have the cluster's data. The ConfigMap records it b
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $pods := max (dig "spec" "replicas" 0 $live) (dig "status" "replicas" 0 $live) }}
 {{- $roster := int .Values.replicas }}
-{{- if and $roster $pods (include "tenure.isNewReplacement" .) }}
-{{- /* The check before a restore or recovery asks the old pods. */}}
+{{- $recorded := include "tenure.recordedRoster" . | int }}
+{{- if and (include "tenure.isNewReplacement" .) (ge (mul 2 $roster) $recorded) }}
+{{- /* A new cluster is requested, and the removed pods are too few to revive the old one. */}}
 {{- else if dig "status" "readyReplicas" 0 $live }}
 {{- /* The current pods have quorum, so those that were removed earlier cannot have one. */}}
 {{- $roster = max $roster $pods }}
 {{- else if not $roster }}
-{{- $roster = include "tenure.recordedRoster" . }}
+{{- $roster = $recorded }}
 {{- else }}
 {{- /* Claims are read only in this rare case, because Helm fails if its user lacks that permission. */}}
-{{- range untilStep $roster (include "tenure.recordedRoster" . | int) 1 }}
+{{- range untilStep $roster $recorded 1 }}
 {{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (print "data-" $name "-" (add1 .)) }}
 {{- if dig "spec" "volumeName" "" $claim }}
 {{- $roster = add1 . }}

@@ -91,6 +91,7 @@ def disasters() -> None:
         }
         for values, reason in mistakes.items():
             assert reason in release.rejection("restart-check", f"--set={values}")
+        assert "keep a quorum" in fails(lambda: release.upgrade("--set=restore.from=/any,founders=1,replicas=1"))
         release.tenure("get", "after")
 
         replace_cluster(release, guide, "Restore a backup")
