@@ -99,6 +99,8 @@ def shrink_while_down() -> None:
         assert_no_bootstrap(release)
         fails(lambda: release.helm("rollback", "tenure", "2"))
         assert "a second cluster" in release.kubectl("logs", "job/tenure-rollback-check")
+        # Helm leaves a rejected rollback pending. The manual says to return to the deployed revision.
+        release.helm("rollback", "tenure", "4", "--no-hooks")
 
         release.upgrade("--set=replicas=3", "--no-hooks")
         within(120, lambda: release.get("statefulset/tenure")["status"].get("readyReplicas"), "the cluster serves")
