@@ -77,8 +77,9 @@ def assert_no_bootstrap(release: Release) -> None:
         return re.findall("waiting for every|founding the cluster", release.kubectl("logs", "tenure-1"))
 
     within(120, lambda: release.get("statefulset/tenure")["status"]["replicas"] == 1, "only pod 1 remains")
+    within(120, decision, "pod 1 runs")
     # Only a new pod is certain to have the new configuration.
-    release.kubectl("delete", "pod/tenure-1", "pvc/data-tenure-1")
+    release.kubectl("delete", "pvc/data-tenure-1", "pod/tenure-1")
     assert "founding the cluster" not in within(120, decision, "pod 1 starts"), "pod 1 bootstrapped a second cluster"
 
 
