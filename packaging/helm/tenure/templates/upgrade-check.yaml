@@ -84,11 +84,20 @@ spec:
 
 {{- $v := include "tenure.values" . | fromYaml }}
 {{- if and (or $v.upgradeCheck $v.manageMembers) (int .Values.replicas) }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "tenure.name" .) }}
+{{- if and $v.manageMembers (lt (int .Values.replicas) (dig "spec" "replicas" 0 $live | int)) }}
+{{- /* Kubernetes would reject new storage values only after the Job has removed members. */}}
+{{- $claim := (first $live.spec.volumeClaimTemplates).spec }}
+{{- $format := "storage.size=%v,storage.className=%v" }}
+{{- $storage := printf $format $claim.resources.requests.storage ($claim.storageClassName | default "") }}
+{{- if ne $storage (printf $format .Values.storage.size (.Values.storage.className | default "")) }}
+{{- fail (print "the storage of a StatefulSet cannot change: set " $storage) }}
+{{- end }}
+{{- end }}
 {{- /* Without security.generate, an installation runs no hook, because its pull secret may be created later. */}}
 {{- $events := ternary "pre-upgrade" "pre-install,pre-upgrade" (empty $v.generate) }}
 {{- $roster := include "tenure.roster" . | int }}
 {{- $recorded := include "tenure.recordedRoster" . | int }}
-{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "tenure.name" .) }}
 {{- if and (lt $roster $recorded) (not (dig "status" "readyReplicas" 0 $live)) }}
 {{- /* The smaller roster is known to be safe now, but not at the time of a rollback. */}}
 {{- include "tenure.checkJob" (list . "-upgrade-check" $events $recorded) }}

@@ -37,6 +37,7 @@ def resize(release: Release, guide: Guide) -> None:
         await_voters(release, voters)
     release.upgrade("--set=replicas=4")
     await_voters(release, 4)
+    assert "storage.size=10Gi" in fails(lambda: release.upgrade("--set=replicas=3,storage.size=20Gi"))
     assert "removed-" in release.kubectl("exec", "tenure-4", "--", "ls", "/var/lib/tenure")
     release.helm("rollback", "tenure")
     await_voters(release, 3)

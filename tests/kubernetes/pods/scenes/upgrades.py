@@ -87,7 +87,8 @@ def assert_no_bootstrap(release: Release) -> None:
 def shrink_while_down() -> None:
     """An empty pod bootstraps after a failed installation, but not while removed pods have a cluster's data."""
     with Release("shrink", None) as release:
-        release.install("--set=security.insecure=true,resources.requests.cpu=1000")
+        # A new volume of pod 1 may be on the node of another pod's volume.
+        release.install("--set=security.insecure=true,antiAffinity.required=false,resources.requests.cpu=1000")
         within(60, lambda: release.get("statefulset/tenure")["status"]["replicas"] == 3, "the pods exist")
         release.upgrade("--set=founders=1,replicas=1,resources.requests.cpu=250m", "--wait")
         release.upgrade("--set=replicas=3", "--no-hooks", "--wait", "--wait-for-jobs")
