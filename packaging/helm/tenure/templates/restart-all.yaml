@@ -12,10 +12,11 @@ recovery and the repair of a cluster without any ready pod must restart all pods
 {{- if and $replaces (not $keepsClaims) }}
 {{- fail "a restore or recovery recreates the StatefulSet: set its persistentVolumeClaimRetentionPolicy to Retain first" }}
 {{- end }}
-{{- if and $replaces $v.restoreFrom (int .Values.replicas) (gt (include "tenure.roster" . | int) (int .Values.replicas)) }}
-{{- fail "the removed pods would keep a quorum of the old cluster: restore at its size, and lower replicas afterwards" }}
+{{- $replicas := int .Values.replicas }}
+{{- if and $replaces $v.restoreFrom $replicas (gt (include "tenure.roster" . | int) $replicas) }}
+{{- fail "the removed pods would keep a quorum of the old cluster: restore at its size, and then lower replicas" }}
 {{- end }}
-{{- if and $live $keepsClaims (int .Values.replicas) (or $replaces $repairs) }}
+{{- if and $live $keepsClaims $replicas (or $replaces $repairs) }}
 apiVersion: batch/v1
 kind: Job
 metadata: {{- include "tenure.hookMetadata" (list . "-restart-check" "pre-upgrade" (ternary -1 1 $replaces)) | nindent 2 }}
