@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 
 use crate::{
     against::Against, apiserver::Apiserver, cluster::Target, compare::Compare, connect::TlsFiles, jobs::Jobs,
-    shards::Shards, sharing::Sharing,
+    scenario::holders::Hold, shards::Shards, sharing::Sharing,
 };
 
 /// Measure a Tenure cluster under load, and etcd under the same load.
@@ -38,8 +38,8 @@ pub(crate) struct Setup {
     /// Start three new replicas for each measurement instead of using --endpoints. For etcd this is always so.
     #[arg(long, global = true)]
     pub(crate) start: bool,
-    /// Give the replicas that are started mutual TLS and a policy. This implies --start, and works for Tenure only.
-    #[arg(long, global = true, conflicts_with_all = ["ca", "etcd_bin"])]
+    /// Use mutual TLS on the client and peer ports, and an access policy in Tenure. This implies --start.
+    #[arg(long, global = true, conflicts_with = "ca")]
     pub(crate) secure: bool,
     /// The tenured binary for --start [default: the one beside this program].
     #[arg(long, global = true, value_name = "FILE")]
@@ -101,8 +101,9 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1_000..=600_000))]
         lease_ms: u64,
     },
-    /// Kill the raft leader with kill -9 under very many clients of the SDK without TLS, each with a connection and a
-    /// lease of 15 s. In etcd they send LeaseKeepAlive. This implies --start.
+    /// Kill the raft leader with kill -9 under very many clients of the SDK, each with a connection and a lease, and
+    /// with --secure a certificate. In etcd they send LeaseKeepAlive, and connect to every member if `ulimit -Hn`
+    /// allows it. This implies --start.
     Holders {
         /// Number of clients. Each replica needs descriptors for half of them.
         #[arg(long, default_value_t = 50_000)]
@@ -111,15 +112,25 @@ pub(crate) enum Command {
         /// descriptors allow. This takes up to five runs.
         #[arg(long)]
         most: bool,
+        /// Duration of each lease in milliseconds. etcd needs whole seconds, and at least two.
+        #[arg(long, default_value_t = 15_000, value_parser = clap::value_parser!(u64).range(1_000..=600_000))]
+        lease_ms: u64,
     },
     /// Be some of the clients of `holders`.
     #[command(hide = true)]
-    Hold {
-        first: usize,
-        end: usize,
-        /// Connect each client from a loopback address of its own.
+    Hold(Hold),
+    /// Measure the time from an elected leader's resignation or crash until its successor leads: first in a healthy
+    /// cluster, then with one follower partitioned from its peers. This implies --secure.
+    Succession {
+        /// Number of elections whose leader resigns. In as many others, the leader crashes.
+        #[arg(long, default_value_t = 54)]
+        elections: usize,
+        /// Duration of each lease in milliseconds. etcd needs whole seconds, and at least two.
+        #[arg(long, default_value_t = 15_000, value_parser = clap::value_parser!(u64).range(1_000..=600_000))]
+        lease_ms: u64,
+        /// Make etcd's candidates use WithRequireLeader, which its Go client does not do by default.
         #[arg(long)]
-        own_addresses: bool,
+        require_leader: bool,
     },
     /// Acquire and release at the full rate for minutes, and measure refusals and the growth of memory. This implies
     /// --start.

@@ -20,7 +20,7 @@ const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
 
 /// The files with which connections are encrypted.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct TlsFiles {
     /// Encrypt the connections to a running cluster: the certificates of the authorities that sign for it.
     #[arg(long, global = true, value_name = "FILE", requires_all = ["cert", "key"])]
@@ -51,6 +51,18 @@ impl fmt::Display for Address {
 }
 
 impl TlsFiles {
+    /// Returns addresses that share one new TLS configuration, and so one session cache.
+    pub(crate) fn addresses(&self, endpoints: &[String]) -> anyhow::Result<Vec<Address>> {
+        let tls = self.load()?;
+        Ok(endpoints.iter().map(|at| Address { at: at.clone(), tls: tls.clone() }).collect())
+    }
+
+    /// Returns the same files as settings for the SDK.
+    pub(crate) fn for_sdk(&self) -> anyhow::Result<tenure_client::Tls> {
+        let tls = tenure_client::Tls::new(self.ca.clone().context("--ca")?);
+        Ok(tls.certificate(self.cert.clone().context("--cert")?, self.key.clone().context("--key")?))
+    }
+
     /// Reads the files, if there are any.
     pub(crate) fn load(&self) -> anyhow::Result<Tls> {
         let (Some(ca), Some(cert), Some(key)) = (&self.ca, &self.cert, &self.key) else { return Ok(None) };

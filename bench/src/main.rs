@@ -41,11 +41,10 @@ use crate::{
     cli::{Args, Command, Setup},
     cluster::{Binaries, Cluster, Target},
     cluster_factory::ClusterFactory,
-    connect::Address,
     load::Plan,
     report::{Figure, Goal, Quantity},
     scenario::{
-        Case, Fanout, Size,
+        Case, Fanout, Size, Succession,
         kube::{self, Kube},
     },
     tenure::{contend::Claim, kube::Format},
@@ -76,10 +75,23 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
 }
 
 async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
-    let tls = setup.tls.load()?;
+    if let Command::Holders { lease_ms, .. } | Command::Succession { lease_ms, .. } = command
+        && setup.target.contains(&Target::Etcd)
+    {
+        ensure!(
+            lease_ms >= 2_000 && lease_ms.is_multiple_of(1_000),
+            "--lease-ms must be whole seconds for etcd, and at least 2000"
+        );
+    }
     let kube = matches!(command, Command::Kube { .. } | Command::Http { .. });
-    let own =
-        kube || matches!(command, Command::Reconnect { .. } | Command::Endurance { .. } | Command::Holders { .. });
+    let own = kube
+        || matches!(
+            command,
+            Command::Reconnect { .. }
+                | Command::Endurance { .. }
+                | Command::Holders { .. }
+                | Command::Succession { .. }
+        );
     let binaries = Binaries {
         tenured: setup.tenured_bin.clone(),
         etcd: setup.etcd_bin.clone(),
@@ -89,19 +101,18 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
         settings: String::new(),
         listen: "",
         round_trip: setup.round_trip.unwrap_or_default(),
+        peer_proxies: false,
     };
     let factory = ClusterFactory {
         start: setup.start || setup.secure || setup.round_trip.is_some() || own,
-        endpoints: setup.endpoints.iter().map(|at| Address { at: at.clone(), tls: tls.clone() }).collect(),
+        endpoints: setup.tls.addresses(&setup.endpoints)?,
         binaries: if setup.secure { binaries.secured()? } else { binaries },
     };
     let (time, rate) = (Duration::from_secs(setup.seconds), setup.rate.map(f64::from));
     let plan = Plan { warm_up: WARM_UP, time, rate, count_system_calls: true };
     match command {
         Command::Compare(compare) => compare.run(&factory, setup.seconds, setup.rounds, setup.round_trip).await,
-        Command::Hold { first, end, own_addresses } => {
-            scenario::holders::hold(setup.target[0], &setup.endpoints, first..end, own_addresses).await
-        }
+        Command::Hold(hold) => hold.run(setup.target[0], &setup.endpoints).await,
         Command::Against(against) => against.run(&factory.binaries, plan, setup.json).await,
         Command::KubeApiserver(apiserver) => apiserver.run(&factory.binaries, plan, setup.json).await,
         Command::Sharing(sharing) => sharing.run(&cluster_for_sdk(&factory, &setup).await?, plan, setup.json).await,
@@ -215,9 +226,20 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             within("--connections", connections, MAX_COUNT)?;
             Ok(vec![Case::Endurance { clients, connections, time: Duration::from_secs_f64(minutes * 60.0) }])
         }
-        Command::Holders { clients, most } => {
+        Command::Holders { clients, most, lease_ms } => {
             within("--clients", clients, 100_000)?;
-            Ok(vec![if most { Case::MostHolders(clients) } else { Case::Holders(clients) }])
+            let lease = Duration::from_millis(lease_ms);
+            Ok(vec![if most {
+                Case::MostHolders { most: clients, lease }
+            } else {
+                Case::Holders { count: clients, lease }
+            }])
+        }
+        Command::Succession { elections, lease_ms, require_leader } => {
+            within("--elections", elections, 1_000)?;
+            let lease = Duration::from_millis(lease_ms);
+            let case = |partition| Case::Succession(Succession { elections, lease, partition, require_leader });
+            Ok(vec![case(false), case(true)])
         }
         Command::Idle => Ok(vec![Case::Idle]),
         Command::Failover { times } => Ok(vec![Case::Failover { times }]),

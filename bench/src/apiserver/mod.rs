@@ -89,7 +89,8 @@ impl Apiserver {
         keys: &Keys,
         plan: Plan,
     ) -> anyhow::Result<Figure> {
-        let etcd = Cluster::start(Target::Etcd, binaries).await?;
+        // The kube-apiserver connects to etcd without TLS.
+        let etcd = Cluster::start(Target::Etcd, &Binaries { certificates: None, ..binaries.clone() }).await?;
         let tenure = match store {
             Target::Tenure => Some(Cluster::start(Target::Tenure, binaries).await?),
             Target::Etcd => None,
@@ -169,7 +170,7 @@ impl Op for Nodes {
 async fn lease_versions(etcd: &Cluster, revision: i64) -> anyhow::Result<i64> {
     let (key, range_end) = ("/registry/leases/".into(), "/registry/leases0".into());
     let mut client = KvClient::new(connect::channel(&etcd.endpoints()[0]).await?).max_decoding_message_size(64 << 20);
-    let found = client.range(RangeRequest { key, range_end, limit: 0, revision, keys_only: true }).await;
+    let found = client.range(RangeRequest { key, range_end, revision, keys_only: true, ..Default::default() }).await;
     let found =
         found.context("cannot count the writes; etcd forgets its past after five minutes, so lower --seconds")?;
     Ok(found.into_inner().kvs.iter().map(|record| record.version).sum())

@@ -44,9 +44,14 @@ impl Certificates {
         Ok(())
     }
 
-    /// Makes certificates for more users. The policy knows those whose names begin with `node-`.
+    /// Makes certificates for the users that have none. The policy covers names that begin with `node-`.
     pub(crate) fn add_users(&self, users: &[String]) -> anyhow::Result<()> {
-        users.chunks(1_000).try_for_each(|some| self.run("cert user --cluster bench", some))
+        let new: Vec<String> = users.iter().filter(|user| !self.identity(user)[0].exists()).cloned().collect();
+        new.chunks(1_000).try_for_each(|some| self.run("cert user --cluster bench", some))
+    }
+
+    pub(crate) fn folder(&self) -> &Path {
+        self.dir.path()
     }
 
     /// Returns the file with the certificate of the authority.
@@ -56,13 +61,33 @@ impl Certificates {
 
     /// Returns the certificate and the key of a user.
     pub(crate) fn identity(&self, user: &str) -> [PathBuf; 2] {
-        ["pem", "key"].map(|ending| self.dir.path().join(format!("user-{user}.{ending}")))
+        key_pair(self.folder(), &format!("user-{user}"))
     }
 
     /// Returns the files with which a user connects.
-    pub(super) fn of_user(&self, user: &str) -> TlsFiles {
-        let [cert, key] = self.identity(user).map(Some);
-        TlsFiles { ca: Some(self.authority()), cert, key }
+    pub(crate) fn of_user(&self, user: &str) -> TlsFiles {
+        Self::of_user_in(self.folder(), user)
+    }
+
+    /// Returns the files of a user in the [folder](Self::folder) of another process.
+    pub(crate) fn of_user_in(folder: &Path, user: &str) -> TlsFiles {
+        let [cert, key] = key_pair(folder, &format!("user-{user}")).map(Some);
+        TlsFiles { ca: Some(folder.join("ca.pem")), cert, key }
+    }
+
+    /// Returns the flags with which an etcd member requires mutual TLS 1.3 of clients and peers.
+    pub(super) fn etcd_flags(&self, id: usize) -> Vec<String> {
+        let [cert, key] = key_pair(self.folder(), &format!("member-{id}"));
+        let mut flags = vec!["--tls-min-version=TLS1.3".to_owned()];
+        for prefix in ["--", "--peer-"] {
+            flags.extend([
+                format!("{prefix}client-cert-auth"),
+                format!("{prefix}trusted-ca-file={}", self.authority().display()),
+                format!("{prefix}cert-file={}", cert.display()),
+                format!("{prefix}key-file={}", key.display()),
+            ]);
+        }
+        flags
     }
 
     /// Returns the section `[security]` for a member.
@@ -73,4 +98,9 @@ impl Certificates {
             "\n[security]\ncluster = \"bench\"\nca = {ca:?}\ncert = {cert:?}\nkey = {key:?}\nclient.policy = {policy:?}\n"
         )
     }
+}
+
+/// Returns the files of a certificate and its key.
+fn key_pair(folder: &Path, name: &str) -> [PathBuf; 2] {
+    ["pem", "key"].map(|ending| folder.join(format!("{name}.{ending}")))
 }

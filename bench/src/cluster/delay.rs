@@ -2,11 +2,13 @@
 //!
 //! A new connection costs one more round trip, as the handshake of TCP does. Threads do the waiting, because the timers
 //! of tokio have steps of a millisecond.
+//!
+//! During a partition, the proxy discards the bytes of the connections that its filter blocks.
 
 use std::{
     io::{self, Read as _, Write as _},
     net::{Shutdown, TcpStream},
-    sync::mpsc::sync_channel,
+    sync::{Arc, mpsc::sync_channel},
     thread,
     time::Duration,
 };
@@ -15,6 +17,10 @@ use tenure_text::errln;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::{
+    Binaries,
+    filter::{Filter, Gate},
+};
 use crate::clock::{self, Moment};
 
 /// The largest number of reads whose bytes are under way in one direction.
@@ -27,12 +33,15 @@ pub(super) struct Delay {
     pub(super) front: String,
     pub(super) back: String,
     round_trip: Duration,
+    pub(super) filter: Arc<Filter>,
 }
 
 impl Delay {
-    /// Returns the way to the port `back`. The port `spare` is used only if there is a round trip.
-    pub(super) fn new(spare: String, back: String, round_trip: Duration) -> Self {
-        Self { front: if round_trip.is_zero() { back.clone() } else { spare }, back, round_trip }
+    /// Returns the way to the port `back`. The port `spare` is used only if a proxy is needed.
+    pub(super) fn new(spare: String, back: String, binaries: &Binaries) -> Self {
+        let round_trip = binaries.round_trip;
+        let front = if binaries.peer_proxies || !round_trip.is_zero() { spare } else { back.clone() };
+        Self { front, back, round_trip, filter: Arc::default() }
     }
 
     /// Takes connections until the handle is dropped.
@@ -53,15 +62,16 @@ impl Delay {
             // The member may not listen yet.
             let Ok(member) = TcpStream::connect(&self.back) else { continue };
             caller.set_nonblocking(false)?;
+            let gate = Arc::new(Gate::new(Arc::clone(&self.filter), &caller));
             for (from, to) in [(&caller, &member), (&member, &caller)] {
                 to.set_nodelay(true)?;
-                pass_on(from.try_clone()?, to.try_clone()?, self.round_trip);
+                pass_on(from.try_clone()?, to.try_clone()?, self.round_trip, Arc::clone(&gate));
             }
         }
     }
 }
 
-fn pass_on(mut from: TcpStream, mut to: TcpStream, round_trip: Duration) {
+fn pass_on(mut from: TcpStream, mut to: TcpStream, round_trip: Duration, gate: Arc<Gate>) {
     let (sender, pieces) = sync_channel::<(Moment, Vec<u8>)>(MAX_PIECES);
     thread::spawn(move || {
         thread::sleep(round_trip);
@@ -72,10 +82,12 @@ fn pass_on(mut from: TcpStream, mut to: TcpStream, round_trip: Duration) {
     });
     thread::spawn(move || {
         // Either side may end the connection, and the other one is told by the shutdown.
-        let _ = pieces.iter().try_for_each(|(read_at, bytes)| {
+        let _ = pieces.iter().filter(|_| gate.is_open()).try_for_each(|(read_at, bytes)| {
             thread::sleep((round_trip / 2).saturating_sub(read_at.passed()));
             to.write_all(&bytes)
         });
-        to.shutdown(Shutdown::Both)
+        if gate.is_open() {
+            to.shutdown(Shutdown::Both).ok();
+        }
     });
 }

@@ -22,28 +22,39 @@ pub(super) fn binary(named: Option<&Path>) -> anyhow::Result<&Path> {
 /// Returns the members, which are not started yet.
 pub(super) fn members(binaries: &Binaries, dir: &Path) -> anyhow::Result<Vec<Member>> {
     let binary = binary(binaries.etcd.as_deref())?;
-    let ports = ports(3)?;
-    let delay = |ports: &[Port]| Delay::new(ports[2].addr(), ports[1].addr(), binaries.round_trip);
+    let ports = ports(5)?;
+    let tls = binaries.client_tls()?;
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let delay = |ports: &[Port]| Delay::new(ports[2].addr(), ports[1].addr(), binaries);
     let founding: Vec<String> =
-        (1..).zip(&ports).map(|(id, ports)| format!("m{id}=http://{}", delay(ports).front)).collect();
+        (1..).zip(&ports).map(|(id, ports)| format!("m{id}={scheme}://{}", delay(ports).front)).collect();
     let member = |(id, ports): (usize, Vec<Port>)| {
         let address = ports[0].addr();
-        let (client, delay) = (format!("http://{address}"), delay(&ports));
+        let client = format!("{scheme}://{address}");
+        let delay = delay(&ports);
         let mut arguments = Vec::new();
         let mut flag = |name: &str, value: String| arguments.extend([format!("--{name}"), value]);
         flag("name", format!("m{id}"));
         flag("data-dir", dir.join(format!("data-{id}")).to_str().context("a path in UTF-8")?.to_owned());
         flag("listen-client-urls", client.clone());
         flag("advertise-client-urls", client);
-        flag("listen-peer-urls", format!("http://{}", delay.back));
-        flag("initial-advertise-peer-urls", format!("http://{}", delay.front));
+        flag("listen-peer-urls", format!("{scheme}://{}", delay.back));
+        flag("initial-advertise-peer-urls", format!("{scheme}://{}", delay.front));
         flag("initial-cluster", founding.join(","));
         flag("initial-cluster-state", "new".to_owned());
+        let mut http = address.clone();
+        if let Some(certificates) = &binaries.certificates {
+            // etcd recommends a separate HTTP port. On a shared TLS port, gRPC goes through Go's slower HTTP/2 server.
+            flag("listen-client-http-urls", format!("https://{}", ports[3].addr()));
+            http = ports[4].addr();
+            flag("listen-metrics-urls", format!("http://{http}"));
+            arguments.extend(certificates.etcd_flags(id));
+        }
         let launch =
             Launch { binary: binary.to_owned(), arguments, log: log_file(dir, id), delay, proxy: None, _ports: ports };
         Ok(Member {
-            client: connect::Address { at: address.clone(), tls: None },
-            http: address,
+            client: connect::Address { at: address, tls: tls.clone() },
+            http,
             kube: None,
             launch: Some(launch),
             child: None,
@@ -59,7 +70,12 @@ async fn ask(member: &Member) -> anyhow::Result<StatusResponse> {
 pub(super) async fn status(member: &Member) -> anyhow::Result<Status> {
     let status = ask(member).await?;
     let own = status.header.context("a header")?.member_id;
-    Ok(Status { ready: status.leader != 0, leads: status.leader == own, term: status.raft_term })
+    Ok(Status {
+        ready: status.leader != 0,
+        leads: status.leader == own,
+        term: status.raft_term,
+        index: status.raft_index,
+    })
 }
 
 /// Returns the newest revision that a member knows.

@@ -5,7 +5,9 @@ mod certificates;
 mod counters;
 mod delay;
 mod etcd;
+mod filter;
 mod http;
+mod partition;
 mod system_calls;
 mod tenure;
 
@@ -29,7 +31,11 @@ pub(crate) use self::{
     counters::Usage,
     system_calls::SystemCalls,
 };
-use crate::{clock, connect::Address, usage};
+use crate::{
+    clock,
+    connect::{Address, Tls},
+    usage,
+};
 
 /// The number of members of a new cluster.
 pub(crate) const MEMBERS: usize = 3;
@@ -58,7 +64,7 @@ pub(crate) struct Binaries {
     pub(crate) etcd: Option<PathBuf>,
     /// The parent of the data folders; `None` for the system's temporary folder.
     pub(crate) dir: Option<PathBuf>,
-    /// The certificates of Tenure's replicas. `None`: they speak no TLS.
+    /// The certificates of the members. `None`: they speak no TLS.
     pub(crate) certificates: Option<Rc<Certificates>>,
     /// True if each replica needs a port for Kubernetes clients. Builds without that API refuse the setting.
     pub(crate) kube: bool,
@@ -68,6 +74,8 @@ pub(crate) struct Binaries {
     pub(crate) listen: &'static str,
     /// The round trip between the members. Clients reach each of them without a delay.
     pub(crate) round_trip: Duration,
+    /// True if peer traffic goes through proxies even without a round trip, which a partition needs.
+    pub(crate) peer_proxies: bool,
 }
 
 impl Binaries {
@@ -78,6 +86,11 @@ impl Binaries {
             None => Rc::new(Certificates::make(self.tenured.as_deref())?),
         };
         Ok(Self { certificates: Some(certificates), ..self.clone() })
+    }
+
+    /// Returns the TLS settings of the load generator.
+    fn client_tls(&self) -> anyhow::Result<Tls> {
+        self.certificates.as_ref().map_or(Ok(None), |all| all.of_user("bench").load())
     }
 
     /// Makes a folder for data, which is removed when it is dropped.
@@ -154,6 +167,8 @@ struct Status {
     ready: bool,
     leads: bool,
     term: u64,
+    /// The newest log index: appended in Tenure, committed in etcd.
+    index: u64,
 }
 
 impl Cluster {

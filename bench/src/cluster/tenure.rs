@@ -30,8 +30,8 @@ pub(super) fn binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
 pub(super) fn members(binaries: &Binaries, dir: &Path) -> anyhow::Result<Vec<Member>> {
     let binary = binary(binaries.tenured.as_deref())?;
     let ports = ports(5)?;
-    let delay = |ports: &[Port]| Delay::new(ports[4].addr(), ports[1].addr(), binaries.round_trip);
-    let tls = binaries.certificates.as_ref().map(|all| all.of_user("bench").load()).transpose()?.flatten();
+    let delay = |ports: &[Port]| Delay::new(ports[4].addr(), ports[1].addr(), binaries);
+    let tls = binaries.client_tls()?;
     let address = |port: &Port| connect::Address { at: port.addr(), tls: tls.clone() };
     let founders: Vec<(u64, String)> = (1..).zip(&ports).map(|(id, ports)| (id, delay(ports).front)).collect();
     let member = |(id, ports): (usize, Vec<Port>)| {
@@ -67,7 +67,8 @@ pub(super) async fn status(member: &Member) -> anyhow::Result<Status> {
     let metrics = Metrics::read(&member.http).await?;
     let get = |name: &str| metrics.get(name).with_context(|| format!("{name} in the metrics"));
     let (ready, leads, term) = (get("tenure_ready")?, get("tenure_is_raft_leader")?, get("tenure_raft_term")?);
-    Ok(Status { ready: ready > 0.0, leads: leads > 0.0, term: term as u64 })
+    let index = metrics.get("tenure_log_last_index").unwrap_or_default() as u64;
+    Ok(Status { ready: ready > 0.0, leads: leads > 0.0, term: term as u64, index })
 }
 
 /// Transfers raft leadership to the member that is furthest along.

@@ -21,7 +21,7 @@ use self::{
 };
 use crate::{
     clock,
-    cluster::{Binaries, Cluster},
+    cluster::{Binaries, Cluster, Target},
     cluster_factory::ClusterFactory,
     load::Plan,
     report::Figure,
@@ -35,13 +35,14 @@ pub(crate) struct Compare {
     /// Groups of rows to measure, separated by commas [default: all].
     #[arg(long, value_delimiter = ',', value_name = "GROUP", value_parser = rows::GROUPS)]
     rows: Vec<String>,
-    /// Check in a minute that every measurement works, at sizes that say nothing about speed.
+    /// Check in a few minutes that every measurement works, at sizes that say nothing about speed.
     #[arg(long)]
     quick: bool,
     /// Load Tenure for this many minutes at the end, and count elections; the goal needs 30.
     #[arg(long, default_value_t = 0, value_name = "N")]
     soak_minutes: u64,
-    /// Number of times to measure the groups renew, pair and contend. The others are measured twice, or --rounds times.
+    /// Number of times to measure the groups renew, pair, contend, tls-renew and tls-pair. The others are measured
+    /// twice, or --rounds times.
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=100))]
     pairs: u32,
     /// An earlier tenured, with which the rate of renewals and the CPU for holders are compared.
@@ -113,23 +114,23 @@ impl Compare {
     }
 
     fn systems(&self, binaries: &Binaries) -> anyhow::Result<Vec<(System, Binaries)>> {
-        let mut systems = vec![(System::Tenure, binaries.clone())];
+        let secured = binaries.secured()?;
+        let mut systems = vec![(System::Tenure, binaries.clone()), (System::Secured, secured.clone())];
         let install = || {
             let installed =
                 (!self.quick && binaries.certificates.is_none()).then(|| install_etcd(&self.out.join("etcd")))?;
             installed.inspect_err(|error| errln!("cannot install the etcd of Debian: {error:#}")).ok()
         };
         match binaries.etcd.clone().or_else(install) {
-            Some(etcd) => systems.push((System::Etcd, Binaries { etcd: Some(etcd), ..binaries.clone() })),
+            Some(etcd) => systems.extend([
+                (System::Etcd, Binaries { etcd: Some(etcd.clone()), ..binaries.clone() }),
+                (System::SecuredEtcd, Binaries { etcd: Some(etcd), ..secured }),
+            ]),
             None => errln!("no --etcd-bin: only Tenure is measured, and nothing is compared with etcd"),
         }
         if let Some(earlier) = &self.earlier_tenured_bin {
             ensure!(earlier.is_file(), "--earlier-tenured-bin: {} does not exist", earlier.display());
             systems.push((System::Earlier, Binaries { tenured: Some(earlier.clone()), ..binaries.clone() }));
-        }
-        // With --secure, nothing plain is there to compare it with.
-        if binaries.certificates.is_none() && self.wants("renew") {
-            systems.push((System::Secured, binaries.secured()?));
         }
         Ok(systems)
     }
@@ -154,9 +155,14 @@ impl Compare {
     ) -> anyhow::Result<()> {
         let (begun, sizes, systems) = (clock::now(), self.sizes(), self.systems(&factory.binaries)?);
         // Without etcd, a row still shows the value of Tenure.
-        let is_there = |side: &Side| side.system == System::Etcd || systems.iter().any(|(is, _)| *is == side.system);
+        let is_there =
+            |side: &Side| side.system.target() == Target::Etcd || systems.iter().any(|(is, _)| *is == side.system);
         let mut rows = rows::all(&sizes, round_trip);
         rows.retain(|row| self.wants(row.group) && row.sides().all(is_there));
+        if factory.binaries.certificates.is_some() {
+            // With --secure, there is no plaintext Tenure to compare with.
+            rows.retain(|row| row.beside.as_ref().is_none_or(|side| side.system != System::Tenure));
+        }
         let setting = Setting::new(&systems, &factory.binaries, seconds)?;
         errln!("{}", setting.line());
         let (warm_up, time) = match self.quick {
@@ -224,7 +230,7 @@ pub(crate) struct Setting {
 
 impl Setting {
     fn new(systems: &Systems, binaries: &Binaries, seconds: u64) -> anyhow::Result<Self> {
-        let named = systems.iter().filter(|(system, _)| *system != System::Secured);
+        let named = systems.iter().filter(|(system, _)| !system.is_secured());
         let versions = named.map(|(system, its)| its.version(system.target())).collect::<anyhow::Result<_>>()?;
         let file_system = binaries.file_system();
         if file_system.contains("memory") {
@@ -266,7 +272,7 @@ async fn one(Side { system, case }: &Side, plan: Plan, binaries: &Binaries) -> a
 /// Checks that a result has as many measurements as it must have at any speed.
 fn check(case: &Case, figure: &Figure) -> anyhow::Result<()> {
     let n = figure.latency.as_ref().map_or(0, hdrhistogram::Histogram::len);
-    let has_no_latency = matches!(case, Case::Holders(_) | Case::MostHolders(_));
+    let has_no_latency = matches!(case, Case::Holders { .. } | Case::MostHolders { .. } | Case::Succession(_));
     ensure!(n > 0 || has_no_latency, "{}: nothing was measured", figure.what);
     if let Case::Failover { times } | Case::Transfer { times } | Case::Expiry { times } = case {
         ensure!(n == *times as u64, "{}: {n}", figure.what);

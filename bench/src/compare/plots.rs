@@ -114,8 +114,9 @@ fn by_streams(sizes: &Sizes, measured: &[Measured], value: &str) -> Vec<Line> {
 fn failovers(measured: &[Measured]) -> Vec<Line> {
     let mut lines = Vec::new();
     for target in [Target::Tenure, Target::Etcd] {
+        let mut plain = measured.iter().filter(|one| !one.side.system.is_secured());
         let Some(found) =
-            measured.iter().find(|one| one.figure.target == target && matches!(one.side.case, Case::Failover { .. }))
+            plain.find(|one| one.figure.target == target && matches!(one.side.case, Case::Failover { .. }))
         else {
             continue;
         };

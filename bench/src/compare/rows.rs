@@ -6,12 +6,17 @@ use std::time::Duration;
 use crate::{
     cluster::Target,
     report::Goal,
-    scenario::{Case, Fanout, Size, distance},
+    scenario::{Case, Fanout, Size, Succession, distance, holders},
     tenure::contend::Claim,
 };
 
 /// The names of the groups of rows that are measured together. The last group has plots instead of rows.
-pub(super) const GROUPS: [&str; 18] = [
+pub(super) const GROUPS: [&str; 23] = [
+    "tls-renew",
+    "tls-pair",
+    "tls-holders",
+    "tls-failover",
+    "succession",
     "renew",
     "batch",
     "pair",
@@ -32,7 +37,7 @@ pub(super) const GROUPS: [&str; 18] = [
     "plots",
 ];
 /// The groups whose measurements are so short that they are made in many pairs.
-pub(super) const PAIRED: [&str; 3] = ["renew", "pair", "contend"];
+pub(super) const PAIRED: [&str; 5] = ["tls-renew", "tls-pair", "renew", "pair", "contend"];
 
 /// The size of each measurement.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +48,10 @@ pub(super) struct Sizes {
     waiters: usize,
     /// The number of connected holders whose cost is measured, and the largest number that is tried.
     holders: (usize, usize),
+    /// The number of holders with mTLS, and the duration of their leases.
+    tls_holders: (usize, Duration),
+    /// The number of elected leaders that resign, and the duration of their leases.
+    succession: (usize, Duration),
     /// The round trips between the members, in milliseconds.
     round_trips: &'static [f64],
     kills: usize,
@@ -67,6 +76,8 @@ impl Sizes {
         clients: 64,
         waiters: 64,
         holders: (20_000, 50_000),
+        tls_holders: (10_000, Duration::from_secs(10)),
+        succession: (54, Duration::from_secs(15)),
         round_trips: &[0.0, 0.5, 1.0, 2.0, 30.0, 80.0],
         kills: 20,
         transfers: 20,
@@ -91,6 +102,8 @@ impl Sizes {
         clients: 8,
         waiters: 8,
         holders: (200, 20),
+        tls_holders: (200, Duration::from_secs(3)),
+        succession: (3, Duration::from_secs(5)),
         round_trips: &[10.0],
         kills: 1,
         transfers: 1,
@@ -126,11 +139,17 @@ pub(super) enum System {
     /// An earlier build of Tenure.
     Earlier,
     Etcd,
+    /// etcd with mutual TLS.
+    SecuredEtcd,
 }
 
 impl System {
     pub(super) fn target(self) -> Target {
-        if self == Self::Etcd { Target::Etcd } else { Target::Tenure }
+        if matches!(self, Self::Etcd | Self::SecuredEtcd) { Target::Etcd } else { Target::Tenure }
+    }
+
+    pub(super) fn is_secured(self) -> bool {
+        matches!(self, Self::Secured | Self::SecuredEtcd)
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -139,6 +158,7 @@ impl System {
             Self::Secured => "tenure with TLS",
             Self::Earlier => "earlier tenure",
             Self::Etcd => "etcd",
+            Self::SecuredEtcd => "etcd with TLS",
         }
     }
 }
@@ -176,7 +196,9 @@ pub(super) const CONNECTIONS: usize = 16;
 
 /// Returns all rows. `round_trip` takes the place of the usual ones in the group `distance`.
 pub(super) fn all(sizes: &Sizes, round_trip: Option<Duration>) -> Vec<Row> {
-    let mut rows = renewals(sizes);
+    let mut rows = with_tls(sizes);
+    rows.extend(successions(sizes));
+    rows.extend(renewals(sizes));
     rows.extend(holds(sizes));
     rows.extend(holders(sizes));
     match round_trip {
@@ -212,6 +234,85 @@ fn row(
 
 const RATE: (&str, &str) = ("/s", "per_second");
 const CPU: (&str, &str) = ("µs", "cpu_us");
+
+/// Returns a row that runs one case on both systems, with mutual TLS.
+fn tls_row(group: &'static str, title: &str, value: (&'static str, &'static str), case: Case, goal: Goal) -> Row {
+    Row {
+        tenure: Side { system: System::Secured, case: case.clone() },
+        beside: Some(Side { system: System::SecuredEtcd, case: case.clone() }),
+        ..row(group, format!("mTLS: {title}"), value, case, None, goal)
+    }
+}
+
+/// Makes a row show the largest value of its rounds.
+fn worst(row: Row) -> Row {
+    Row { summary: Summary::Max, ..row }
+}
+
+fn with_tls(sizes: &Sizes) -> Vec<Row> {
+    let streams = sizes.streams;
+    let renew = |title: &str, value, goal| {
+        let case = Case::Renew { streams, connections: CONNECTIONS, leases: 1 };
+        tls_row("tls-renew", &format!("durable renewal, {streams} streams, {title}"), value, case, goal)
+    };
+    let keep_alive = Side { system: System::SecuredEtcd, case: Case::KeepAlive { streams, connections: CONNECTIONS } };
+    let pair = |title: &str, value, clients| {
+        let case = Case::Pair { clients, connections: CONNECTIONS };
+        tls_row("tls-pair", &format!("acquire + release, {title}"), value, case, Goal::None)
+    };
+    let holders = |title: &str, value, goal| {
+        let (count, lease) = sizes.tls_holders;
+        let note = if holders::etcd_connections(count) == 1 { " (one connection each in etcd)" } else { "" };
+        let title = format!("{count} holders with {lease:?} leases{note}: {title}");
+        tls_row("tls-holders", &title, value, Case::Holders { count, lease }, goal)
+    };
+    let failover = |title: &str, value| {
+        let title = format!("kill -9 of the Raft leader: time without a write, {title}");
+        tls_row("tls-failover", &title, ("ms", value), Case::Failover { times: sizes.kills }, Goal::None)
+    };
+    vec![
+        renew("beside compare + put", RATE, Goal::RatioAtLeast(7.0)),
+        Row { beside: Some(keep_alive), ..renew("beside LeaseKeepAlive (not durable)", RATE, Goal::None) },
+        renew("server CPU for each", CPU, Goal::None),
+        pair("1 client, p50 of the pair", ("ms", "p50_ms"), 1),
+        pair(&format!("{} clients", sizes.clients), RATE, sizes.clients),
+        holders("server CPU", ("% of a core", "servers_cpu_percent"), Goal::RatioAtMost(0.5)),
+        holders("server memory for each", ("KiB", "servers_kib_per_holder"), Goal::RatioAtMost(0.5)),
+        // etcd's holders are not its real client, so their CPU says nothing about etcd.
+        Row { beside: None, ..holders("client CPU", ("% of a core", "clients_cpu_percent"), Goal::None) },
+        worst(holders("lost at kill -9 of the Raft leader", ("", "lost"), Goal::AtMost(0.0))),
+        failover("median", "p50_ms"),
+        worst(failover("worst", "max_ms")),
+    ]
+}
+
+fn successions(sizes: &Sizes) -> Vec<Row> {
+    let (elections, lease) = sizes.succession;
+    let mut rows = Vec::new();
+    for (setting, partition, require_leader) in [
+        ("healthy cluster", false, false),
+        ("follower partitioned", true, false),
+        ("follower partitioned, etcd WithRequireLeader", true, true),
+    ] {
+        let case = Succession { elections, lease, partition, require_leader: false };
+        let etcd = Side { system: System::SecuredEtcd, case: Case::Succession(Succession { require_leader, ..case }) };
+        let of = |title: &str, value, goal| Row {
+            beside: Some(etcd.clone()),
+            ..tls_row("succession", &format!("{setting}: {title}"), value, Case::Succession(case), goal)
+        };
+        let limit = case.timeout();
+        let missing = format!("elections of {} with no successor in {limit:?}", 2 * elections);
+        rows.extend([
+            of("resignation to successor, median", ("ms", "resign_p50_ms"), Goal::None),
+            worst(of(&format!("resignation, worst, up to {limit:?}"), ("ms", "resign_max_ms"), Goal::None)),
+            of(&format!("crash to successor, {lease:?} leases, median"), ("ms", "crash_p50_ms"), Goal::None),
+            worst(of(&format!("crash, worst, up to {limit:?}"), ("ms", "crash_max_ms"), Goal::None)),
+            worst(of(&missing, ("", "no_successor"), Goal::AtMost(0.0))),
+            worst(of("leaders that lost their lease early", ("", "lost_early"), Goal::AtMost(0.0))),
+        ]);
+    }
+    rows
+}
 
 fn renewals(sizes: &Sizes) -> Vec<Row> {
     let &Sizes { streams, batchers, .. } = sizes;
@@ -317,14 +418,15 @@ fn holds(sizes: &Sizes) -> Vec<Row> {
 
 fn holders(sizes: &Sizes) -> Vec<Row> {
     let (count, most) = sizes.holders;
+    let case = Case::Holders { count, lease: holders::DURATION };
     let of = |title: &str, value, goal| {
         let title = format!("{count} holders with their own connections: {title}");
-        row("holders", title, value, Case::Holders(count), Some(Case::Holders(count)), goal)
+        row("holders", title, value, case.clone(), Some(case.clone()), goal)
     };
     let cpu = ("% of a core", "servers_cpu_percent");
-    let earlier = Some(Side { system: System::Earlier, case: Case::Holders(count) });
+    let earlier = Some(Side { system: System::Earlier, case: case.clone() });
     let survivors = format!("holders that all survive kill -9 of the raft leader, up to {most} or the descriptors");
-    let search = Case::MostHolders(most);
+    let search = Case::MostHolders { most, lease: holders::DURATION };
     vec![
         of("server CPU, beside LeaseKeepAlive (not durable)", cpu, Goal::RatioAtMost(1.0)),
         Row { beside: earlier, ..of("server CPU, beside an earlier tenured", cpu, Goal::None) },

@@ -6,7 +6,10 @@ use super::{
     Failed, Measured, Setting,
     rows::{Row, Side, Summary, System},
 };
-use crate::report::{Goal, Spread, columns, with_unit};
+use crate::{
+    cluster::Target,
+    report::{Goal, Spread, columns, with_unit},
+};
 
 /// A row with its values.
 #[derive(Debug)]
@@ -34,7 +37,7 @@ impl Line {
         let verdict = match failed.iter().find(|one| row.sides().any(|side| *side == one.side)) {
             Some(failed) => format!("FAILED on {}", failed.side.system.name()),
             None if quick => "not judged".to_owned(),
-            None => row.goal.verdict(tenure, ratio.map(|ratio| ratio.median)),
+            None => judge(row, measured, tenure, ratio),
         };
         Self { title: row.title.clone(), unit: row.unit, tenure, beside, ratio, goal: row.goal, verdict }
     }
@@ -50,8 +53,11 @@ impl Line {
             (!values.is_empty()).then(|| values.iter().sum::<f64>())
         };
         let ours = [System::Tenure, System::Secured];
-        let (tenure, etcd, minutes) =
-            (sum(&ours, "elections"), sum(&[System::Etcd], "elections"), sum(&ours, "seconds").unwrap_or(0.0) / 60.0);
+        let (tenure, etcd, minutes) = (
+            sum(&ours, "elections"),
+            sum(&[System::Etcd, System::SecuredEtcd], "elections"),
+            sum(&ours, "seconds").unwrap_or(0.0) / 60.0,
+        );
         let verdict = match tenure {
             Some(elections) if elections > 0.0 => format!("{elections:.0} too many"),
             Some(_) if minutes >= ENOUGH_MINUTES => "PASS".to_owned(),
@@ -74,6 +80,15 @@ impl Line {
             self.verdict.clone(),
         ]
     }
+}
+
+/// Returns the verdict of a row. Holders that have lost their leases stop renewing, which invalidates their cost.
+fn judge(row: &Row, measured: &[Measured], tenure: Option<f64>, ratio: Option<Spread>) -> String {
+    let verdict = row.goal.verdict(tenure, ratio.map(|ratio| ratio.median));
+    let mut results = measured.iter().filter(|one| row.sides().any(|side| *side == one.side));
+    let Some(early) = results.find(|one| one.figure.value("lost_before_kill") > Some(0.0)) else { return verdict };
+    let verdict = if row.value == "lost" { verdict.as_str() } else { "not valid" };
+    format!("{verdict} ({} lost leases before the kill)", early.side.system.name())
 }
 
 /// The minutes of load that the verdict about elections needs.
@@ -118,7 +133,7 @@ pub(super) fn json(lines: &[Line], measured: &[Measured], setting: &Setting) -> 
                 "what": line.title,
                 "unit": line.unit,
                 "tenure": line.tenure,
-                "etcd": line.beside.filter(|(system, _)| *system == System::Etcd).map(|(_, value)| value),
+                "etcd": line.beside.filter(|(system, _)| system.target() == Target::Etcd).map(|(_, value)| value),
                 "beside": line.beside.map(|(system, value)| json!({ "system": system.name(), "value": value })),
                 "ratio": line.ratio.map(|ratio| ratio.median),
                 "ratio_range": line.ratio.map(|ratio| [ratio.min, ratio.max]),

@@ -1,5 +1,7 @@
 //! The load for etcd, sent as plain gRPC calls without a client library.
 
+pub(crate) mod balancer;
+pub(crate) mod election;
 pub(crate) mod holder;
 pub(crate) mod lock;
 pub(crate) mod renew;

@@ -11,6 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Streaming, transport::Channel};
 
 use super::{
+    balancer::request,
     grant,
     pb::{
         Compare, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, RequestOp, TxnRequest,
@@ -95,7 +96,7 @@ impl Op for Put {
 /// A client that keeps one lease alive on its own stream, with one message in flight.
 #[derive(Debug)]
 pub(crate) struct KeepAlive {
-    id: i64,
+    pub(super) id: i64,
     send: mpsc::Sender<LeaseKeepAliveRequest>,
     answers: Streaming<LeaseKeepAliveResponse>,
 }
@@ -110,10 +111,17 @@ impl KeepAlive {
     pub(super) async fn of_lease(channel: Channel, id: i64) -> anyhow::Result<Self> {
         let (send, messages) = mpsc::channel(1);
         send.send(LeaseKeepAliveRequest { id }).await?;
-        let answers = LeaseClient::new(channel).lease_keep_alive(ReceiverStream::new(messages)).await?.into_inner();
+        // The Go client always requires a Raft leader for this stream.
+        let messages = request(ReceiverStream::new(messages), true);
+        let answers = LeaseClient::new(channel).lease_keep_alive(messages).await?.into_inner();
         let mut opened = Self { id, send, answers };
         opened.answer().await?;
         Ok(opened)
+    }
+
+    /// Waits until an idle stream ends or breaks.
+    pub(super) async fn closed(&mut self) {
+        while self.answer().await.is_ok() {}
     }
 
     async fn answer(&mut self) -> anyhow::Result<()> {

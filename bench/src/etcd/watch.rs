@@ -1,12 +1,15 @@
-//! Watches keys with a common prefix.
+//! Watches one key, or keys with a common prefix.
 
 use anyhow::{Context as _, ensure};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Streaming, transport::Channel};
 
-use super::pb::{
-    Event, WatchCreateRequest, WatchRequest, WatchResponse, watch_client::WatchClient, watch_request::RequestUnion,
+use super::{
+    balancer::request,
+    pb::{
+        Event, WatchCreateRequest, WatchRequest, WatchResponse, watch_client::WatchClient, watch_request::RequestUnion,
+    },
 };
 
 /// An open watch.
@@ -23,9 +26,18 @@ impl Watch {
         let mut end = Vec::from(prefix);
         *end.last_mut().context("a prefix")? += 1;
         let create = WatchCreateRequest { key: prefix.into(), range_end: end, start_revision: 0 };
+        Self::create(channel, create, false).await
+    }
+
+    pub(super) async fn create(
+        channel: Channel,
+        create: WatchCreateRequest,
+        require_leader: bool,
+    ) -> anyhow::Result<Self> {
         let (send, requests) = mpsc::channel(1);
         send.send(WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }).await?;
-        let mut answers = WatchClient::new(channel).watch(ReceiverStream::new(requests)).await?.into_inner();
+        let requests = request(ReceiverStream::new(requests), require_leader);
+        let mut answers = WatchClient::new(channel).watch(requests).await?.into_inner();
         let first = answers.message().await?.context("the watch has ended")?;
         ensure!(first.created && !first.canceled, "no watch: {first:?}");
         Ok(Self { answers, _requests: send })

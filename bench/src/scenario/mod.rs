@@ -16,12 +16,13 @@ mod reconnect;
 mod restart;
 mod steady;
 mod storm;
+mod succession;
 
 use std::time::Duration;
 
 use anyhow::bail;
 
-pub(crate) use self::{fanout::Fanout, million::Size};
+pub(crate) use self::{fanout::Fanout, million::Size, succession::Succession};
 use crate::{
     cluster::{Binaries, Cluster, Target},
     load::Plan,
@@ -69,10 +70,12 @@ pub(crate) enum Case {
     Endurance { clients: usize, connections: usize, time: Duration },
     /// Writes and reads with a round trip between the members.
     Distance(Duration),
-    /// `kill -9` of the raft leader under this many holders without TLS, each with a connection.
-    Holders(usize),
+    /// `kill -9` of the raft leader under this many connected holders.
+    Holders { count: usize, lease: Duration },
     /// The largest number of such holders, up to this one, of which none loses its lease then.
-    MostHolders(usize),
+    MostHolders { most: usize, lease: Duration },
+    /// The time from an elected leader's resignation or crash until its successor leads.
+    Succession(Succession),
     /// No load at all.
     Idle,
 }
@@ -99,8 +102,9 @@ impl Case {
     pub(crate) fn needs(&self, binaries: &Binaries) -> anyhow::Result<Binaries> {
         match self {
             Self::Reconnect { clients, .. } => reconnect::prepare(binaries, *clients),
-            Self::Holders(count) => holders::prepare(binaries, *count),
-            Self::MostHolders(most) => holders::prepare(binaries, holders::within_descriptors(*most)),
+            Self::Holders { count, .. } => holders::prepare(binaries, *count),
+            Self::MostHolders { most, .. } => holders::prepare(binaries, holders::within_descriptors(*most)),
+            Self::Succession(case) => case.prepare(binaries),
             Self::Distance(round_trip) => Ok(Binaries { round_trip: *round_trip, ..binaries.clone() }),
             _ => Ok(binaries.clone()),
         }
@@ -182,11 +186,11 @@ impl Case {
                 format!("acquire + release for {time:?}, clients: {clients} on {}", on(*clients, *connections))
             }
             Self::Distance(time) => format!("writes and reads at a round trip of {time:?}; latency is of 2 writers"),
-            Self::Holders(count) => format!(
-                "kill -9 of the raft leader under {count} connected holders with leases of {:?}",
-                holders::DURATION
-            ),
-            Self::MostHolders(most) => {
+            Self::Succession(case) => case.what(target),
+            Self::Holders { count, lease } => {
+                format!("kill -9 of the raft leader under {count} connected holders with leases of {lease:?}")
+            }
+            Self::MostHolders { most, .. } => {
                 format!("the most connected holders, up to {most}, that all survive kill -9 of the raft leader")
             }
             Self::Idle => "an idle cluster, all members together".to_owned(),
@@ -218,8 +222,9 @@ impl Case {
             Self::Failover { .. }
                 | Self::Transfer { .. }
                 | Self::Million(_)
-                | Self::Holders(_)
-                | Self::MostHolders(_)
+                | Self::Holders { .. }
+                | Self::MostHolders { .. }
+                | Self::Succession(Succession { partition: true, .. })
                 | Self::Restart { .. }
                 | Self::Reconnect { .. }
         )
@@ -251,8 +256,9 @@ impl Case {
                 endurance::run(what, cluster, steady::pairs(cluster, clients, connections).await?, time).await
             }
             Self::Distance(_) => distance::run(what, cluster, plan).await,
-            Self::Holders(count) => holders::run(what, cluster, count).await,
-            Self::MostHolders(most) => holders::most(what, cluster, most).await,
+            Self::Holders { count, lease } => holders::run(what, cluster, count, lease).await,
+            Self::MostHolders { most, lease } => holders::most(what, cluster, most, lease).await,
+            Self::Succession(case) => case.run(what, cluster).await,
             Self::Idle => idle::run(what, cluster, plan).await,
             Self::Reads { leases } => reads::run(what, cluster, leases, plan).await,
         }
