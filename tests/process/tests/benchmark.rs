@@ -96,6 +96,43 @@ fn holders_keep_their_leases_when_the_raft_leader_is_killed() -> anyhow::Result<
 }
 
 #[test]
+fn holders_with_certificates_keep_their_leases() -> anyhow::Result<()> {
+    let lines = measured(&["--secure", "holders", "--clients", "50", "--lease-ms", "6000"])?;
+    let line = &lines[0];
+    ensure!(line["what"].as_str().is_some_and(|what| what.ends_with("leases of 6s")), "{line}");
+    ensure!(line["lost_before_kill"] == 0.0 && line["lost"] == 0.0, "{line}");
+    for name in ["servers_cpu_percent", "clients_cpu_percent", "servers_kib_per_holder"] {
+        ensure!(line[name].is_number(), "{name}: {line}");
+    }
+    Ok(())
+}
+
+#[test]
+fn lease_duration_that_etcd_would_round_is_rejected() -> anyhow::Result<()> {
+    for (command, lease_ms) in [("holders", "2500"), ("succession", "1000")] {
+        let error = run(&["--target", "etcd", command, "--lease-ms", lease_ms]).err().context("it must fail")?;
+        ensure!(error.to_string().contains("whole seconds for etcd"), "{error}");
+    }
+    Ok(())
+}
+
+/// The command itself fails if the partition does not hold, or if two candidates lead at once.
+#[test]
+fn succession_accounts_for_every_election_with_and_without_a_partition() -> anyhow::Result<()> {
+    let lines = measured(&["succession", "--elections", "6", "--lease-ms", "5000"])?;
+    let partitioned = lines.iter().map(|line| line["what"].as_str().is_some_and(|what| what.contains("partitioned")));
+    ensure!(partitioned.eq([false, true]), "{lines:?}");
+    for line in &lines {
+        let value = |name: &str| line[name].as_f64().with_context(|| format!("{name} is missing: {line}"));
+        // On a busy machine, a leader may lose its lease before its turn.
+        ensure!(value("resign_n")? + value("crash_n")? + value("lost_early")? == 12.0, "{line}");
+        ensure!(value("no_successor")? == 0.0 && value("overlaps")? == 0.0, "{line}");
+        ensure!(value("resign_p50_ms")? > 0.0 && value("crash_p50_ms")? > 0.0, "{line}");
+    }
+    Ok(())
+}
+
+#[test]
 fn hand_over_with_its_claim_takes_two_entries() -> anyhow::Result<()> {
     let lines = measured(&["contend", "--waiters", "2", "--claim-first"])?;
     // An entry at either end of the measurement may belong to no hand-over that is counted.
@@ -178,6 +215,9 @@ fn compare_measures_every_row_of_the_goals() -> anyhow::Result<()> {
     }
     let beside_plain = rows.iter().filter(|row| row["beside"]["system"] == "tenure" && row["ratio"].is_number());
     ensure!(beside_plain.count() == 2, "{report}");
+    let with_tls = rows.iter().filter(|row| row["what"].as_str().is_some_and(|what| what.starts_with("mTLS: ")));
+    let goals: Vec<_> = with_tls.filter_map(|row| row["goal"].as_str()).filter(|goal| *goal != "–").collect();
+    ensure!(goals.starts_with(&["≥ 7.00×", "≤ 0.50×", "≤ 0.50×", "≤ 0"]), "{goals:?}");
     let far = rows.iter().filter(|row| row["what"].as_str().is_some_and(|what| what.contains("round trip of 10 ms")));
     ensure!(far.filter(|row| row["tenure"].as_f64() >= Some(10.0)).count() == 5, "the delay is missing: {report}");
     ensure!(elections["tenure"].is_number(), "{elections}");
