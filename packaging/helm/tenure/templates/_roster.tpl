@@ -12,16 +12,19 @@ while removed pods may still have the cluster's data. The ConfigMap records it b
 {{- define "tenure.roster" -}}
 {{- $name := include "tenure.name" . }}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- $pods := max (dig "spec" "replicas" 0 $live) (dig "status" "replicas" 0 $live) }}
+{{- $pods := dig "spec" "replicas" 0 $live | int }}
+{{- $status := $live.status | default dict }}
+{{- /* A removed pod may count as ready while it terminates, but not as updated. */}}
+{{- $isSettled := and (eq $pods (int $status.replicas)) (eq $pods (int $status.updatedReplicas)) }}
 {{- $roster := int .Values.replicas }}
 {{- $recorded := include "tenure.recordedRoster" . | int }}
 {{- if and (include "tenure.isNewReplacement" .) (ge (mul 2 $roster) $recorded) }}
 {{- /* A new cluster is requested, and the removed pods are too few to revive the old one. */}}
-{{- else if dig "status" "readyReplicas" 0 $live }}
+{{- else if and $status.readyReplicas $isSettled }}
 {{- /* The current pods have quorum, so those that were removed earlier cannot have one. */}}
 {{- $roster = max $roster $pods }}
-{{- else if not $roster }}
-{{- $roster = $recorded }}
+{{- else if or $status.readyReplicas (not $roster) }}
+{{- $roster = max $roster $recorded }}
 {{- else }}
 {{- /* Claims are read only in this rare case, because Helm fails if its user lacks that permission. */}}
 {{- range untilStep $roster $recorded 1 }}

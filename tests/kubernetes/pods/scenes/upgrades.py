@@ -107,8 +107,12 @@ def shrink_while_down() -> None:
         release.upgrade("--set=replicas=3", "--no-hooks")
         within(120, lambda: release.get("statefulset/tenure")["status"].get("readyReplicas"), "the cluster serves")
         assert release.ask("get", "lock", replicas=[2, 3])["status"]["holder"] == "first"
-        release.upgrade("--set=replicas=0")
-        assert "data-tenure-2 data-tenure-3" in release.upgrade("--set=replicas=1", "--no-hooks")
+        # The kubelet cannot report that pod 3 stops, so it still counts as ready after it was removed.
+        release.kubectl("wait", "--for=condition=Ready", "pod/tenure-3", "--timeout=60s")
+        with silenced(release.node_of(3)):
+            release.upgrade("--set=replicas=0")
+            time.sleep(10)
+            assert "data-tenure-2 data-tenure-3" in release.upgrade("--set=replicas=1", "--no-hooks")
         assert_no_bootstrap(release)
 
         release.kubectl("delete", "pvc/data-tenure-2", "pvc/data-tenure-3")
