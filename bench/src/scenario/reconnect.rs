@@ -40,7 +40,8 @@ pub(super) async fn run(
 ) -> anyhow::Result<Figure> {
     // The clients stand for as many machines, so they must not wait for each other on the generator's one thread.
     let machines = Machines(Some(tokio::runtime::Builder::new_multi_thread().enable_all().build()?));
-    let leases = connect_all(cluster, clients, duration, machines.0.as_ref().context("it runs")?.handle()).await?;
+    let connected = connect_all(cluster, clients, duration, machines.0.as_ref().context("it runs")?.handle()).await?;
+    let (holders, leases): (Vec<Client>, Vec<Lease>) = connected.into_iter().unzip();
     errln!("  {clients} clients hold their leases");
     let steady = Cpu::begin(cluster)?;
     tokio::time::sleep(duration).await;
@@ -49,6 +50,9 @@ pub(super) async fn run(
     ensure!(early == 0, "{early} of {clients} leases were lost before the kill: this machine needs fewer --clients");
 
     let leader = cluster.raft_leader().await?;
+    let address = cluster.endpoints().swap_remove(leader).at;
+    let displaced = holders.iter().filter(|client| client.endpoint() == address).count();
+    let accepted_before = accepted_connections()?;
     cluster.kill(leader)?;
     let storm = Cpu::begin(cluster)?;
     let (killed, mut latency, mut waiting, mut files) = (storm.begun, histogram()?, Vec::from_iter(&leases), 0);
@@ -63,6 +67,7 @@ pub(super) async fn run(
         files = files.max(usage::open_files());
     }
     let (took, storm) = (killed.passed(), storm.percent()?);
+    let accepted = accepted_connections()?.saturating_sub(accepted_before);
     let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     ensure!(
         files + usage::SPARE_FILES / 10 < allowed,
@@ -79,6 +84,8 @@ pub(super) async fn run(
         ("lost_at_clients", count(&|lease| !lease.is_held())),
         ("lost_at_servers", count(&|lease| !held.contains(&lease.token()))),
         ("all_renewed_or_lost_s", took.as_secs_f64()),
+        ("displaced", displaced as f64),
+        ("handshakes_per_displaced", accepted as f64 / displaced.max(1) as f64),
         ("steady_generator_cpu_percent", steady[0]),
         ("steady_servers_cpu_percent", steady[1]),
         ("storm_generator_cpu_percent", storm[0]),
@@ -87,6 +94,16 @@ pub(super) async fn run(
     // A lease that is only dropped would go on trying to release itself during the next measurement.
     in_flight(MAX_IN_FLIGHT, leases.into_iter().map(|lease| async move { Ok(lease.release().await.is_ok()) })).await?;
     Ok(figure)
+}
+
+/// Returns the number of TCP connections accepted in this network namespace. Each begins a handshake, so this also
+/// counts handshakes that were abandoned. Other programs must be idle.
+fn accepted_connections() -> anyhow::Result<u64> {
+    let counters = std::fs::read_to_string("/proc/net/snmp")?;
+    let mut rows = counters.lines().filter(|line| line.starts_with("Tcp:")).map(str::split_whitespace);
+    let column = rows.next().and_then(|mut names| names.position(|name| name == "PassiveOpens"));
+    let value = column.and_then(|column| rows.next()?.nth(column));
+    Ok(value.context("/proc/net/snmp has no PassiveOpens")?.parse()?)
 }
 
 /// The runtime of the clients. It ends without blocking, because it is dropped inside another one.
@@ -118,13 +135,16 @@ async fn connect_all(
     clients: usize,
     duration: Duration,
     machines: &Handle,
-) -> anyhow::Result<Vec<Lease>> {
+) -> anyhow::Result<Vec<(Client, Lease)>> {
     let users: Vec<String> = (0..clients).map(|n| format!("node-{n}")).collect();
     cluster.certificates.as_ref().context("this measurement needs a new cluster with TLS")?.add_users(&users)?;
     let acquire = |user: String| {
         let client = client(cluster, &user);
-        let lease = async move { Ok(client?.lease(&user).namespace(NAMESPACE).duration(duration).acquire().await?) };
-        let task = machines.spawn(lease);
+        let task = machines.spawn(async move {
+            let client = client?;
+            let lease = client.lease(&user).namespace(NAMESPACE).duration(duration).acquire().await?;
+            Ok((client, lease))
+        });
         async move { task.await? }
     };
     in_flight(MAX_IN_FLIGHT, users.into_iter().map(acquire)).await
