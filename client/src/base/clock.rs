@@ -12,8 +12,8 @@
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
+    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
 };
 
 /// A source of elapsed time. Simulators and tests have their own.
@@ -106,6 +106,13 @@ pub(crate) fn system_clock() -> Arc<dyn Clock> {
     Arc::new(SystemClock)
 }
 
+/// Reads the clock that tokio's timers follow. It is not safe for deadlines.
+#[expect(clippy::disallowed_methods, reason = "this file reads the clocks")]
+pub(crate) fn timer_time() -> Duration {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    ORIGIN.elapsed()
+}
+
 /// The time of a client. It adds to the unslewed clock whatever the other one gains on it from one reading to the next.
 /// With the larger total alone, an earlier lead of one clock would hide a later suspend or slew.
 #[derive(Debug)]
@@ -126,6 +133,12 @@ struct Drift {
 impl HolderClock {
     pub(crate) fn shared(source: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self { source, drift: Mutex::default() })
+    }
+
+    /// Returns the clock that all clients without a custom one share, so that one reading serves them all.
+    pub(crate) fn system() -> &'static Arc<Self> {
+        static SYSTEM: LazyLock<Arc<HolderClock>> = LazyLock::new(|| HolderClock::shared(system_clock()));
+        &SYSTEM
     }
 
     pub(crate) fn follows_real_time(&self) -> bool {

@@ -13,4 +13,5 @@ pub(crate) mod per_runtime;
 pub(crate) mod random;
 pub(crate) mod secrets;
 pub(crate) mod setters;
+pub(crate) mod sleeper;
 pub(crate) mod timer_thread;

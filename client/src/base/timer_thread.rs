@@ -68,6 +68,11 @@ impl Timer {
         }
         Self(id)
     }
+
+    /// Tells whether the thread has started. Without it, no timer fires.
+    pub(crate) fn has_thread() -> bool {
+        Timers::lock().has_thread
+    }
 }
 
 impl Drop for Timer {

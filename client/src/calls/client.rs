@@ -163,7 +163,7 @@ pub struct ClientBuilder {
     request_timeout: Duration,
     attempt_timeout: Duration,
     connect_timeout: Duration,
-    clock: Arc<dyn Clock>,
+    clock: Option<Arc<dyn Clock>>,
     seed: Option<u64>,
     dial: Dial,
     token: Option<TokenSource>,
@@ -179,7 +179,7 @@ impl Default for ClientBuilder {
             request_timeout: Duration::from_secs(10),
             attempt_timeout: Duration::from_secs(3),
             connect_timeout: Duration::from_secs(1),
-            clock: system_clock(),
+            clock: None,
             seed: None,
             dial: Dial::default(),
             token: None,
@@ -274,7 +274,7 @@ impl ClientBuilder {
             silence = SilenceListener(Some(Arc::new(callback)));
         /// Sets the clock that leases are measured with. Default: the clocks of this machine
         /// ([`SystemClock`](crate::clock::SystemClock)).
-        clock(clock: Arc<dyn Clock>) => clock = clock;
+        clock(clock: Arc<dyn Clock>) => clock = Some(clock);
         /// Sets the seed of all random choices, which makes jitter, the order of the endpoints and request ids
         /// repeatable. Two clients at the same time must not share a seed, because their request ids would
         /// collide. Default: a random one.
@@ -317,11 +317,11 @@ impl ClientBuilder {
             Limits { lookup: self.connect_timeout, connect: self.connect_timeout, handshake: self.attempt_timeout };
         let endpoints = Endpoints::new(&self.endpoints, self.dial, limits, &random)
             .map_err(|message| Error::misuse("endpoints", message))?;
-        let clock = HolderClock::shared(Arc::clone(&self.clock));
+        let clock = self.clock.clone().map_or_else(|| Arc::clone(HolderClock::system()), HolderClock::shared);
         let transport = Transport {
             endpoints,
             search_timer: SearchTimer::new(Arc::clone(&clock), &random),
-            token: self.token.map(|source| Arc::new(Token::new(source, Arc::clone(&self.clock)))),
+            token: self.token.map(|source| Arc::new(Token::new(source, self.clock.unwrap_or_else(system_clock)))),
             clock,
             random,
             request_timeout: self.request_timeout,

@@ -26,6 +26,7 @@ use crate::{
         error::{Error, Failure},
         info::EndReason,
         per_runtime::PerRuntime,
+        sleeper::Sleeper,
     },
     held::hold::{Hold, LostReason},
     raw::{
@@ -39,8 +40,8 @@ use crate::{
 /// The time by which a renewal may be early, to go into one message with others. An early renewal does no harm, and a
 /// message for each lease would cost more.
 const BATCH_WINDOW: Duration = Duration::from_millis(100);
-/// The longest sleep. Timers stand still while a machine is suspended, so the clock must be read often.
-const MAX_SLEEP: Duration = Duration::from_millis(250);
+/// The longest pause after a failed renewal.
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The number of leases in one message: below the server's limit of 10,000, and some 50 KB.
 const MAX_BATCH: usize = 5_000;
 
@@ -192,8 +193,9 @@ impl Task {
             (kept.due, kept.next) = (Some(Duration::ZERO), Duration::ZERO);
             self.timers.push(Reverse((kept.next, *token)));
         }
+        let mut sleeper = Sleeper::new(&self.transport.clock);
         loop {
-            let pause = self.timers.peek().map(|Reverse((at, _))| at.saturating_sub(self.now()).min(MAX_SLEEP));
+            let pause = self.timers.peek().map(|Reverse((at, _))| at.saturating_sub(self.now()));
             tokio::select! {
                 // Commands come first, so that no answer is applied to a hold that is to be forgotten.
                 biased;
@@ -202,7 +204,7 @@ impl Task {
                     None => return,
                 },
                 Some(answer) = self.answers.join_next(), if !self.answers.is_empty() => self.answered(answer),
-                () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+                () = sleeper.sleep(pause.unwrap_or_default()), if pause.is_some() => {}
             }
             while let Ok(command) = self.commands.try_recv() {
                 self.apply(command);
@@ -327,7 +329,7 @@ impl Task {
         let now = self.now();
         if let Some(kept) = self.kept.get_mut(&token) {
             kept.hold.failed(error);
-            let pause = (kept.hold.terms.renew_every / 10).min(MAX_SLEEP);
+            let pause = (kept.hold.terms.renew_every / 10).min(MAX_RETRY_DELAY);
             kept.due = Some(now + self.transport.random.jitter(pause));
         }
     }
