@@ -23,6 +23,7 @@ use tower::service_fn;
 use crate::{
     base::per_runtime::PerRuntime,
     transport::{
+        pacing::handshake_turn,
         tls::{Connection, Tls},
         watchdog::{SharedWatchdog, Watchdog},
     },
@@ -153,7 +154,7 @@ impl Link {
         } else {
             limits.handshake = Duration::ZERO;
         }
-        // `connect` limits its steps itself, and says which one took too long. This limit is never reached.
+        // `connect` limits its steps itself, and says which one took too long. This limit bounds the pacing.
         let all_steps = limits.lookup.saturating_add(limits.connect).saturating_add(limits.handshake);
         let in_use = Arc::clone(&self.0.in_use);
         let dropped = self.0.dropped.clone();
@@ -196,6 +197,9 @@ async fn connect(uri: Uri, in_use: InUse, limits: Limits, tls: Option<Tls>) -> i
     let address = format!("{host}:{}", uri.port_u16().unwrap_or_default());
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let addresses = Names::shared().resolve(&address, Patience::up_to(limits.lookup)).await?;
+    if tls.is_some() {
+        handshake_turn().await;
+    }
     let count = addresses.len();
     // An address that does not answer at all must leave time for the others.
     let delay = NEXT_ADDRESS_DELAY.min(limits.connect / u32::try_from(count).unwrap_or(u32::MAX));

@@ -4,6 +4,7 @@ pub(crate) mod channel;
 pub(crate) mod endpoints;
 pub(crate) mod home;
 pub(crate) mod link;
+mod pacing;
 pub(crate) mod retry;
 pub(crate) mod search_timer;
 pub(crate) mod shared;

@@ -7,35 +7,48 @@ use tenure_text::file::{self, tidy_pem};
 
 use crate::base::secrets::shown;
 
-fn read(file: &Path) -> Result<Vec<u8>, String> {
-    file::bytes(file).map_err(|error| format!("cannot read {}: {error}", shown(file)))
+/// A file and its contents.
+pub(super) struct PemFile<'a> {
+    pub(super) path: &'a Path,
+    pub(super) bytes: Vec<u8>,
 }
 
-/// Reads the certificates in a file, which must have one at least.
-pub(super) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let bytes = CertificateDer::from(read(file)?);
-    if webpki::anchor_from_trusted_cert(&bytes).is_ok() {
-        return Ok(vec![bytes]);
+impl<'a> PemFile<'a> {
+    pub(super) fn read(path: &'a Path) -> Result<Self, String> {
+        let bytes = file::bytes(path).map_err(|error| format!("cannot read {}: {error}", shown(path)))?;
+        Ok(Self { path, bytes })
     }
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(tidy_pem(&bytes).as_bytes()).collect();
-    match found {
-        Ok(found) if found.is_empty() => Err(format!("{} has no certificate in PEM", file.display())),
-        Ok(found) => Ok(found),
-        // The error might show a part of a key in the same file.
-        Err(_) if tidy_pem(&bytes).contains("ENCRYPTED") => Err(encrypted(file)),
-        Err(_) => Err(format!("{} is not a PEM file of certificates: one of its blocks is damaged", file.display())),
-    }
-}
 
-pub(super) fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    let text = tidy_pem(&read(file)?);
-    // The error might show a part of the key.
-    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
-        if text.contains("ENCRYPTED") {
-            return encrypted(file);
+    /// Returns the certificates, of which there must be at least one.
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        let file = self.path;
+        let bytes = CertificateDer::from(self.bytes.clone());
+        if webpki::anchor_from_trusted_cert(&bytes).is_ok() {
+            return Ok(vec![bytes]);
         }
-        format!("{} has no private key in PEM, or a damaged one", file.display())
-    })
+        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(tidy_pem(&bytes).as_bytes()).collect();
+        match found {
+            Ok(found) if found.is_empty() => Err(format!("{} has no certificate in PEM", file.display())),
+            Ok(found) => Ok(found),
+            // The error might show a part of a key in the same file.
+            Err(_) if tidy_pem(&bytes).contains("ENCRYPTED") => Err(encrypted(file)),
+            Err(_) => {
+                Err(format!("{} is not a PEM file of certificates: one of its blocks is damaged", file.display()))
+            }
+        }
+    }
+
+    pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
+        let file = self.path;
+        let text = tidy_pem(&self.bytes);
+        // The error might show a part of the key.
+        PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
+            if text.contains("ENCRYPTED") {
+                return encrypted(file);
+            }
+            format!("{} has no private key in PEM, or a damaged one", file.display())
+        })
+    }
 }
 
 fn encrypted(file: &Path) -> String {

@@ -1,0 +1,89 @@
+//! Paces the TLS handshakes of all clients on a runtime.
+//!
+//! A new connection passes through the runtime's queue many times. If thousands start together, they all finish late,
+//! and their hedges add more handshakes. So only one starts in each pass through the queue. The others wait in the
+//! order in which their renewals fell due, and a hedge that is no longer needed is dropped before it costs anything.
+
+use std::{
+    future::poll_fn,
+    sync::{Arc, LazyLock},
+    task::Poll,
+};
+
+use tokio::sync::Mutex;
+
+use crate::base::per_runtime::PerRuntime;
+
+/// Each runtime has its own lock, so that a blocked one delays no other.
+static TURNS: LazyLock<PerRuntime<Arc<Mutex<()>>>> = LazyLock::new(PerRuntime::default);
+
+/// Waits until a handshake may start. No lock is held during I/O, so a frozen or distant replica delays nobody.
+pub(crate) async fn handshake_turn() {
+    let _turn = TURNS.get_or_make(Arc::default).lock_owned().await;
+    requeue().await;
+}
+
+/// Moves this task to the back of the queue. tokio's `yield_now` would put it where no other worker can steal it, so an
+/// application task that blocks this worker could stop all new connections.
+async fn requeue() {
+    let mut is_requeued = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut is_requeued, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        sync::atomic::{AtomicUsize, Ordering},
+        time::Duration,
+    };
+
+    use tokio::{runtime::Builder, task::JoinSet, time::timeout};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn earlier_handshakes_finish_before_much_later_ones_start() {
+        let running = Arc::new(AtomicUsize::new(0));
+        let handshake = async |running: Arc<AtomicUsize>| {
+            handshake_turn().await;
+            running.fetch_add(1, Ordering::Relaxed);
+            for _ in 0..10 {
+                requeue().await;
+            }
+            running.fetch_sub(1, Ordering::Relaxed)
+        };
+        let crowd = JoinSet::from_iter((0..1_000).map(|_| handshake(Arc::clone(&running))));
+        let most = crowd.join_all().await.into_iter().max().unwrap();
+        assert!(most < 100, "{most} ran at once");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn blocked_worker_does_not_keep_the_turn() {
+        let connect = tokio::spawn(async {
+            let (done, is_done) = std::sync::mpsc::channel();
+            // This worker runs the new task as soon as this one has taken its turn.
+            let blocker = tokio::spawn(async move { is_done.recv_timeout(Duration::from_secs(30)) });
+            handshake_turn().await;
+            let _ = done.send(());
+            blocker.await.unwrap()
+        });
+        assert_eq!(connect.await.unwrap(), Ok(()));
+    }
+
+    #[test]
+    fn stalled_runtime_delays_no_other() {
+        let [stalled, working] = [(); 2].map(|()| Builder::new_current_thread().enable_time().build().unwrap());
+        for _ in 0..1_000 {
+            stalled.spawn(handshake_turn());
+        }
+        stalled.block_on(tokio::task::yield_now());
+        assert!(working.block_on(async { timeout(Duration::from_secs(30), handshake_turn()).await }).is_ok());
+    }
+}
