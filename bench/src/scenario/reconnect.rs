@@ -40,7 +40,8 @@ pub(super) async fn run(
 ) -> anyhow::Result<Figure> {
     // The clients stand for as many machines, so they must not wait for each other on the generator's one thread.
     let machines = Machines(Some(tokio::runtime::Builder::new_multi_thread().enable_all().build()?));
-    let connected = connect_all(cluster, clients, duration, machines.0.as_ref().context("it runs")?.handle()).await?;
+    let runtime = machines.0.as_ref().context("it runs")?.handle();
+    let connected = connect_all(cluster, clients, duration, runtime).await?;
     let (holders, leases): (Vec<Client>, Vec<Lease>) = connected.into_iter().unzip();
     errln!("  {clients} clients hold their leases");
     let steady = Cpu::begin(cluster)?;
@@ -51,7 +52,7 @@ pub(super) async fn run(
 
     let leader = cluster.raft_leader().await?;
     let address = cluster.endpoints().swap_remove(leader).at;
-    let displaced = holders.iter().filter(|client| client.endpoint() == address).count();
+    let displaced = holders.into_iter().filter(|client| client.endpoint() == address).count();
     let accepted_before = accepted_connections()?;
     cluster.kill(leader)?;
     let storm = Cpu::begin(cluster)?;
@@ -92,7 +93,12 @@ pub(super) async fn run(
         ("storm_servers_cpu_percent", storm[1]),
     ]);
     // A lease that is only dropped would go on trying to release itself during the next measurement.
-    in_flight(MAX_IN_FLIGHT, leases.into_iter().map(|lease| async move { Ok(lease.release().await.is_ok()) })).await?;
+    let release = |lease: Lease| {
+        // On another runtime, the client would open a second connection.
+        let task = runtime.spawn(async move { lease.release().await.is_ok() });
+        async move { Ok(task.await?) }
+    };
+    in_flight(MAX_IN_FLIGHT, leases.into_iter().map(release)).await?;
     Ok(figure)
 }
 
