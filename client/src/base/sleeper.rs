@@ -1,7 +1,7 @@
 //! Sleeps that follow the holder's clock.
 //!
 //! tokio's timers stop during a suspend, and NTP can slow them by 8.3 %, so something must read the holder's clock
-//! often. For the system clock, the timer thread does that once for all clients of the process, and wakes the sleepers
+//! often. For the default clock, the timer thread does that once for all clients of the process, and wakes the sleepers
 //! only if tokio's timers have fallen behind. With any other clock, each sleep is short.
 
 use std::{
@@ -131,6 +131,15 @@ mod tests {
     async fn custom_clock_is_polled() {
         let mut sleeper = Sleeper::new(&HolderClock::shared(Arc::new(ManualClock::default())));
         assert!(timeout(PATIENCE, sleeper.sleep(HOUR)).await.is_ok());
+    }
+
+    #[test]
+    fn default_clients_share_one_monitor() {
+        let [first, second] = [(); 2].map(|()| {
+            let client = crate::Client::builder().endpoints(["a:1"]).build().unwrap();
+            Sleeper::new(&client.transport().clock).0.unwrap()
+        });
+        assert!(first.lags.same_channel(&second.lags));
     }
 
     #[test]

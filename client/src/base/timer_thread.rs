@@ -16,7 +16,7 @@ static TIMERS: Mutex<Timers> = Mutex::new(Timers {
     queue: BTreeSet::new(),
     last_id: 0,
     wakes_at: u64::MAX,
-    has_thread: false,
+    thread_pid: None,
 });
 static WAKE_EARLIER: Condvar = Condvar::new();
 
@@ -28,7 +28,8 @@ struct Timers {
     last_id: u64,
     /// The end of the thread's sleep. A timer that is due later need not wake it.
     wakes_at: u64,
-    has_thread: bool,
+    /// The process that has started the thread.
+    thread_pid: Option<u32>,
 }
 
 impl Timers {
@@ -60,8 +61,8 @@ impl Timer {
         timers.last_id += 1;
         let id = timers.last_id;
         timers.insert(id, due, Arc::new(callback));
-        if !timers.has_thread {
-            timers.has_thread = start_thread();
+        if timers.thread_pid.is_none() {
+            timers.thread_pid = start_thread().then(std::process::id);
         } else if due < timers.wakes_at {
             timers.wakes_at = due;
             WAKE_EARLIER.notify_one();
@@ -69,9 +70,9 @@ impl Timer {
         Self(id)
     }
 
-    /// Tells whether the thread has started. Without it, no timer fires.
+    /// Tells whether the thread runs. It may have failed to start, and a forked process does not inherit it.
     pub(crate) fn has_thread() -> bool {
-        Timers::lock().has_thread
+        Timers::lock().thread_pid == Some(std::process::id())
     }
 }
 

@@ -1,8 +1,8 @@
 //! Paces the TLS handshakes of all clients on a runtime.
 //!
 //! A new connection passes through the runtime's queue many times. If thousands start together, they all finish late,
-//! and their hedges add more handshakes. So only one starts in each pass through the queue. The others wait in the
-//! order in which their renewals fell due, and a hedge that is no longer needed is dropped before it costs anything.
+//! and their hedges add more handshakes. So only one starts in each pass through the queue. The others wait in
+//! arrival order, which for leases of one duration is the order of their deadlines.
 
 use std::{
     future::poll_fn,
@@ -11,6 +11,7 @@ use std::{
 };
 
 use tokio::sync::Mutex;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::base::per_runtime::PerRuntime;
 
@@ -19,8 +20,13 @@ static TURNS: LazyLock<PerRuntime<Arc<Mutex<()>>>> = LazyLock::new(PerRuntime::d
 
 /// Waits until a handshake may start. No lock is held during I/O, so a frozen or distant replica delays nobody.
 pub(crate) async fn handshake_turn() {
-    let _turn = TURNS.get_or_make(Arc::default).lock_owned().await;
-    requeue().await;
+    let turns = TURNS.get_or_make(Arc::default);
+    // After a call is cancelled, its channel keeps this future but stops polling it. So only a task may hold the lock.
+    let turn = tokio::spawn(async move {
+        let _turn = turns.lock().await;
+        requeue().await;
+    });
+    let _ = AbortOnDropHandle::new(turn).await;
 }
 
 /// Moves this task to the back of the queue. tokio's `yield_now` would put it where no other worker can steal it, so an
@@ -65,16 +71,23 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn blocked_worker_does_not_keep_the_turn() {
+    async fn requeued_task_escapes_a_blocked_worker() {
         let connect = tokio::spawn(async {
             let (done, is_done) = std::sync::mpsc::channel();
-            // This worker runs the new task as soon as this one has taken its turn.
+            // This worker runs the new task as soon as this one yields.
             let blocker = tokio::spawn(async move { is_done.recv_timeout(Duration::from_secs(30)) });
-            handshake_turn().await;
+            requeue().await;
             let _ = done.send(());
             blocker.await.unwrap()
         });
         assert_eq!(connect.await.unwrap(), Ok(()));
+    }
+
+    #[tokio::test]
+    async fn connection_that_is_no_longer_polled_delays_no_other() {
+        let mut abandoned = Box::pin(handshake_turn());
+        assert!(poll_fn(|context| Poll::Ready(abandoned.as_mut().poll(context))).await.is_pending());
+        assert!(timeout(Duration::from_secs(30), handshake_turn()).await.is_ok());
     }
 
     #[test]
