@@ -78,14 +78,19 @@ await_stable_cluster() {
     problem="the health of the replicas keeps changing. Wait until the current rollout has finished."
 }
 
+old_roster_exceeds() { [ -e "/etc/tenure/old-config/$NAME-$(($1 + 1)).toml" ]; }
+
 # A rollback or a rendered manifest has a roster that was computed without seeing the current pods.
 require_no_second_cluster() {
-    [ -e "/etc/tenure/old-config/$NAME-$((ROSTER + 1)).toml" ] || return 0
+    old_roster_exceeds "$ROSTER" || return 0
     grep -qx 'bootstrap = true' "/etc/tenure/config/$NAME-1.toml" || return 0
-    for id in $NODE_IDS; do
-        [ -z "$(cluster_at "$(host "$id"):7400")" ] || return 0
-    done
-    reject "the cluster is down, and no remaining pod reports any data, so they could bootstrap a second cluster.
+    # The remaining pods may lose their data later, so it is no protection if the removed pods are a quorum.
+    if ! old_roster_exceeds $((2 * ROSTER)); then
+        for id in $NODE_IDS; do
+            [ -z "$(cluster_at "$(host "$id"):7400")" ] || return 0
+        done
+    fi
+    reject "the cluster is down, and without the removed pods, the remaining ones could bootstrap a second cluster.
 Repair the cluster before you lower replicas, or upgrade with bootstrap=false."
 }
 

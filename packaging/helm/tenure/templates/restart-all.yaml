@@ -14,7 +14,7 @@ recovery and the repair of a cluster without any ready pod must restart all pods
 {{- end }}
 {{- $replicas := int .Values.replicas }}
 {{- if and $replaces $v.restoreFrom $replicas (gt (include "tenure.roster" . | int) $replicas) }}
-{{- fail "the removed pods would keep a quorum of the old cluster: restore at its size, and then lower replicas" }}
+{{- fail "the removed pods would keep a quorum of the old cluster: restore at its size, or delete their claims" }}
 {{- end }}
 {{- if and $live $keepsClaims $replicas (or $replaces $repairs) }}
 apiVersion: batch/v1

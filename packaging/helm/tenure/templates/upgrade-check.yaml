@@ -15,6 +15,13 @@
 {{- end }}
 {{- end }}
 
+{{/* Returns a quantity in bytes. Kubernetes rewrites quantities, such as 1.5Gi to 1536Mi. */}}
+{{- define "tenure.bytes" -}}
+{{- $units := dict "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- $unit := regexFind "[A-Za-z]*$" (toString .) }}
+{{- mulf (trimSuffix $unit (toString .)) (get $units $unit | default 1) }}
+{{- end }}
+
 {{/* Returns the Job. It takes a list of the root context, the name's suffix, the events and the roster. */}}
 {{- define "tenure.checkJob" -}}
 {{- $metadata := include "tenure.hookMetadata" (append (initial .) 0) }}
@@ -88,10 +95,11 @@ spec:
 {{- if and $v.manageMembers (lt (int .Values.replicas) (dig "spec" "replicas" 0 $live | int)) }}
 {{- /* Kubernetes would reject new storage values only after the Job has removed members. */}}
 {{- $claim := (first $live.spec.volumeClaimTemplates).spec }}
-{{- $format := "storage.size=%v,storage.className=%v" }}
-{{- $storage := printf $format $claim.resources.requests.storage ($claim.storageClassName | default "") }}
-{{- if ne $storage (printf $format .Values.storage.size (.Values.storage.className | default "")) }}
-{{- fail (print "the storage of a StatefulSet cannot change: set " $storage) }}
+{{- $size := $claim.resources.requests.storage }}
+{{- $class := $claim.storageClassName | default "" }}
+{{- $isSameSize := eq (include "tenure.bytes" $size) (include "tenure.bytes" .Values.storage.size) }}
+{{- if not (and $isSameSize (eq $class (.Values.storage.className | default "" | toString))) }}
+{{- fail (printf "the storage of a StatefulSet cannot change: set storage.size=%v,storage.className=%v" $size $class) }}
 {{- end }}
 {{- end }}
 {{- /* Without security.generate, an installation runs no hook, because its pull secret may be created later. */}}

@@ -32,6 +32,8 @@ def assert_usual_names(release: Release, certificate: str) -> None:
 def resize(release: Release, guide: Guide) -> None:
     # The lab has three nodes for replicas.
     release.upgrade("--set=antiAffinity.required=false,backup.to=/var/lib/tenure/backups", "--wait")
+    # Kubernetes stores this size as 10Gi, which is no change.
+    release.upgrade("--set=storage.size=10240Mi")
     for voters in (5, 3):
         release.follow(guide, "Resize", 1)
         await_voters(release, voters)

@@ -72,6 +72,18 @@ def no_second_cluster() -> None:
         assert release.ask("get", "lock", replicas=[2, 3])["status"]["holder"] == "first"
 
 
+@scene()
+def rollback_without_quorum() -> None:
+    """A rollback must not forget a quorum of the pods, even if the remaining one still has its data."""
+    with Release("forget", None) as release:
+        release.install("--set=security.insecure=true,founders=1,replicas=1", "--wait")
+        release.upgrade("--set=replicas=3", "--wait", "--wait-for-jobs")
+        release.kubectl("scale", "statefulset/tenure", "--replicas=1")
+        release.kubectl("wait", "--for=condition=Ready=false", "pod/tenure-1", "--timeout=90s")
+        fails(lambda: release.helm("rollback", "tenure", "1"))
+        assert "a second cluster" in release.kubectl("logs", "job/tenure-upgrade-check")
+
+
 def assert_no_bootstrap(release: Release) -> None:
     def decision() -> list[str]:
         return re.findall("waiting for every|founding the cluster", release.kubectl("logs", "tenure-1"))
