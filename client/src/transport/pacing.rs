@@ -1,7 +1,7 @@
 //! Paces the TLS handshakes of all clients on a runtime.
 //!
 //! A new connection passes through the runtime's queue many times. If thousands start together, they all finish late,
-//! and their hedges add more handshakes. So only one starts in each pass through the queue. The others wait in
+//! and their hedges add more handshakes. So only a few start in each pass through the queue. The others wait in
 //! arrival order, which for leases of one duration is the order of their deadlines.
 
 use std::{
@@ -10,20 +10,23 @@ use std::{
     task::Poll,
 };
 
-use tokio::sync::Mutex;
+use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::base::per_runtime::PerRuntime;
 
-/// Each runtime has its own lock, so that a blocked one delays no other.
-static TURNS: LazyLock<PerRuntime<Arc<Mutex<()>>>> = LazyLock::new(PerRuntime::default);
+/// The number of turns at a time. With fewer, an application whose own tasks make each pass slow would reconnect late.
+const CONCURRENT_TURNS: usize = 8;
 
-/// Waits until a handshake may start. No lock is held during I/O, so a frozen or distant replica delays nobody.
+/// Each runtime has its own permits, so that a blocked one delays no other.
+static TURNS: LazyLock<PerRuntime<Arc<Semaphore>>> = LazyLock::new(PerRuntime::default);
+
+/// Waits until a handshake may start. No permit is held during I/O, so a frozen or distant replica delays nobody.
 pub(crate) async fn handshake_turn() {
-    let turns = TURNS.get_or_make(Arc::default);
-    // After a call is cancelled, its channel keeps this future but stops polling it. So only a task may hold the lock.
+    let turns = TURNS.get_or_make(|| Arc::new(Semaphore::new(CONCURRENT_TURNS)));
+    // After a call is cancelled, its channel keeps this future but stops polling it. So only a task may hold a permit.
     let turn = tokio::spawn(async move {
-        let _turn = turns.lock().await;
+        let _turn = turns.acquire().await;
         requeue().await;
     });
     let _ = AbortOnDropHandle::new(turn).await;
@@ -68,6 +71,21 @@ mod tests {
         let crowd = JoinSet::from_iter((0..1_000).map(|_| handshake(Arc::clone(&running))));
         let most = crowd.join_all().await.into_iter().max().unwrap();
         assert!(most < 100, "{most} ran at once");
+    }
+
+    #[tokio::test]
+    async fn busy_runtime_starts_several_handshakes_in_each_pass() {
+        let crowd = tokio::spawn(JoinSet::from_iter((0..1_000).map(|_| handshake_turn())).join_all());
+        let application = tokio::spawn(async move {
+            let mut passes = 0;
+            while !crowd.is_finished() {
+                passes += 1;
+                requeue().await;
+            }
+            passes
+        });
+        let passes = application.await.unwrap();
+        assert!(passes < 500, "it took {passes} passes");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
