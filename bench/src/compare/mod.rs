@@ -117,8 +117,7 @@ impl Compare {
         let secured = binaries.secured()?;
         let mut systems = vec![(System::Tenure, binaries.clone()), (System::Secured, secured.clone())];
         let install = || {
-            let installed =
-                (!self.quick && binaries.certificates.is_none()).then(|| install_etcd(&self.out.join("etcd")))?;
+            let installed = (!self.quick).then(|| install_etcd(&self.out.join("etcd")))?;
             installed.inspect_err(|error| errln!("cannot install the etcd of Debian: {error:#}")).ok()
         };
         match binaries.etcd.clone().or_else(install) {

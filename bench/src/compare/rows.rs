@@ -309,6 +309,7 @@ fn successions(sizes: &Sizes) -> Vec<Row> {
             worst(of(&format!("crash, worst, up to {limit:?}"), ("ms", "crash_max_ms"), Goal::None)),
             worst(of(&missing, ("", "no_successor"), Goal::AtMost(0.0))),
             worst(of("leaders that lost their lease early", ("", "lost_early"), Goal::AtMost(0.0))),
+            worst(of("elections with two leaders at once", ("", "overlaps"), Goal::AtMost(0.0))),
         ]);
     }
     rows

@@ -1,7 +1,8 @@
 //! Kills the raft leader under very many clients of the SDK, and counts the leases that this costs.
 //!
-//! Each client stands for a machine: it has a user, a certificate, a connection and a lease of its own. Only the source
-//! address is the same for all, so the replicas lift their limit for the connections of one source.
+//! Each client has a user, a certificate, a connection and a lease of its own. The source address is the same for all,
+//! so the replicas lift their limit for the connections of one source. The clients also share a runtime, on which the
+//! SDK paces their handshakes. Separate machines would not wait for each other.
 
 use std::{collections::HashSet, time::Duration};
 
