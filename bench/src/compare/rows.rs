@@ -76,7 +76,8 @@ impl Sizes {
         clients: 64,
         waiters: 64,
         holders: (20_000, 50_000),
-        tls_holders: (10_000, Duration::from_secs(10)),
+        // On two cores, etcd fails to grant 10,000 such leases. The group `reconnect` measures Tenure with that many.
+        tls_holders: (5_000, Duration::from_secs(10)),
         succession: (54, Duration::from_secs(15)),
         round_trips: &[0.0, 0.5, 1.0, 2.0, 30.0, 80.0],
         kills: 20,
