@@ -21,8 +21,9 @@ fn run(input: &[u8]) -> bool {
     let Some(Ok((entry, format))) = input.get(1..).map(server::entry) else { return false };
     let needed = needed_format(&input[1..], &entry).unwrap_or(format);
     if needed > format {
-        // No replica writes such an entry, and a snapshot of its format cannot store what the commands add. It must
+        // No replica writes an entry in too old a format, whose snapshots cannot store what the commands add. It must
         // still apply safely. The snapshot is checked below, in the format that a replica would have written.
+        // Valid entries of format 1 also come here, because `entry_bytes` writes at least format 2.
         let mislabelled = apply_twice(input, &entry, format);
         mislabelled.check_invariants();
         table::check_aging(mislabelled);
