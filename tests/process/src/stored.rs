@@ -5,6 +5,7 @@
 
 mod accounts;
 mod ask;
+mod relaxed_jobs;
 mod sharing;
 mod work;
 mod write;

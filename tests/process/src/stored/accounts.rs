@@ -70,7 +70,7 @@ fn action(namespace: &str, name: &str, action: Action) -> UpdateJobRequest {
     UpdateJobRequest { namespace: namespace.into(), name: name.into(), action: action.into(), ..Default::default() }
 }
 
-fn attend(namespace: &str, name: &str) -> UpdateJobRequest {
+pub(super) fn attend(namespace: &str, name: &str) -> UpdateJobRequest {
     UpdateJobRequest {
         runner: "runner".into(),
         schedules: vec!["@daily".into()],
@@ -81,7 +81,7 @@ fn attend(namespace: &str, name: &str) -> UpdateJobRequest {
     }
 }
 
-async fn update(api: &Api, request: UpdateJobRequest) -> anyhow::Result<v1::Job> {
+pub(super) async fn update(api: &Api, request: UpdateJobRequest) -> anyhow::Result<v1::Job> {
     let response = api.lease.clone().update_job(request).await?.into_inner();
     response.lease.and_then(|lease| lease.job).map(|job| *job).context("the response has the job")
 }

@@ -8,7 +8,8 @@ use tenure_client::{Client, Tls};
 use tonic::Streaming;
 
 use super::{
-    HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, accounts, folder, lone_replica, open_and_ask, sharing, tar, work,
+    HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, accounts, folder, lone_replica, open_and_ask, relaxed_jobs,
+    sharing, tar, work,
 };
 use crate::{
     Api, api,
@@ -82,6 +83,9 @@ async fn store(release: &Release, kind: Kind, data: &Path) -> anyhow::Result<Rev
         }
         if release.version >= accounts::VERSION {
             accounts::jobs(&api, namespace).await?;
+        }
+        if release.version >= relaxed_jobs::VERSION {
+            relaxed_jobs::jobs(&api, namespace).await?;
         }
         later_features(replica, release, namespace).await?;
         for namespace in &PARTS[..=n] {
