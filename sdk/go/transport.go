@@ -26,7 +26,7 @@ const (
 )
 
 // userAgent has the version, without which a replica does not shed the streams of an SDK.
-const userAgent = "tenure-go/0.1.5"
+const userAgent = "tenure-go/0.1.6"
 
 const unreachable = "no replica serves a call"
 

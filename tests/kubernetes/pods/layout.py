@@ -17,7 +17,7 @@ PROGRAMS = ("tenure", "tenured")
 REPOSITORY = "lab.invalid/tenure"
 MANUAL_REPOSITORY = "registry.example.com/tenure"
 
-PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.1.4", "63d6ffd"
+PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.1.5", "4de87a1"
 PREVIOUS = HOME / "previous"
 PREVIOUS_BIN = PREVIOUS / "bin"
 PREVIOUS_CHART = PREVIOUS / CHART_PATH

@@ -16,7 +16,7 @@ final class Transport {
     /** The threads of all clients. The common pool is not used, because the work of the program could fill it. */
     static final Executor THREADS = Executors.newCachedThreadPool(Transport::daemon);
     /** A replica sheds the streams of an SDK only if it names its version. */
-    private static final String USER_AGENT = "tenure-java/0.1.5";
+    private static final String USER_AGENT = "tenure-java/0.1.6";
 
     final long timeout;
     /** The files for TLS, or null if no URL uses it. */
