@@ -237,7 +237,11 @@ impl Access {
     /// The configured tokens file does not exist.
     pub(crate) fn require_tokens_file(&self) -> anyhow::Result<()> {
         if let Some(path) = self.missing_tokens_file() {
-            anyhow::bail!("cannot read {}: it does not exist; create it, or correct the key `tokens`", path.display());
+            // The Helm chart's upgrade check recognises a missing file by its path, followed by "No such file".
+            anyhow::bail!(
+                "cannot read {}: No such file or directory; create it, or correct the key `tokens`",
+                path.display()
+            );
         }
         Ok(())
     }
