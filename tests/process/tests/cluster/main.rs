@@ -18,5 +18,6 @@ mod security;
 mod server_identity;
 mod sharing;
 mod shedding;
+mod shipped_scripts;
 mod status;
 mod watches;
