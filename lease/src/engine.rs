@@ -8,6 +8,7 @@
 use std::{ops::Deref, sync::Arc};
 
 pub use crate::account::{Account, LeftOut, LeftOutOutcome, LeftOutReason};
+pub use crate::table::requests::RequestKey;
 pub use crate::work::{
     Attempts, Group, HoldNote, HoldResult, Job, JobState, Kind, NextRun, Period, Results, Runner, Work,
 };

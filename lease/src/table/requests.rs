@@ -46,7 +46,7 @@ impl Hasher for NumberHasher {
 
 /// The digest of a request's namespace, lease name, holder, id and principal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct RequestKey(pub(crate) [u64; 2]);
+pub struct RequestKey(pub(crate) [u64; 2]);
 
 impl Hash for RequestKey {
     fn hash<H: Hasher>(&self, state: &mut H) {
@@ -55,7 +55,9 @@ impl Hash for RequestKey {
 }
 
 impl RequestKey {
-    pub(crate) fn of(key: &LeaseKey, holder: &str, request_id: &str, principal: Option<&Arc<str>>) -> Self {
+    /// Returns the digest of a request.
+    #[must_use]
+    pub fn of(key: &LeaseKey, holder: &str, request_id: &str, principal: Option<&Arc<str>>) -> Self {
         let mut digest = Digest::new(1);
         for text in [&*key.namespace, &*key.name, holder, request_id].into_iter().chain(principal.map(|it| &**it)) {
             digest.bytes(text.as_bytes());

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use super::{
     ApplyContext, LeaseTable, Presence,
     index::slots::Slot,
+    requests::RequestKey,
     timers::{Kind, Timer},
 };
-use crate::{LeaseTime, SessionId, WaiterId, engine::Outcome};
+use crate::{LeaseKey, LeaseTime, SessionId, WaiterId, engine::Outcome};
 
 /// The time after which a session lapses if nothing keeps it alive.
 pub(crate) const SESSION_TIMEOUT_MS: u64 = 2000;
@@ -29,6 +30,22 @@ impl Session {
 }
 
 impl LeaseTable {
+    /// Returns the waiters of a session that lack a stream but are not detached, with their leases and requests. This
+    /// includes those of a lapsed session, which are attached again if it comes back.
+    #[doc(hidden)]
+    pub fn abandoned_waiters(
+        &self,
+        session: SessionId,
+        has_stream: impl Fn(WaiterId) -> bool,
+    ) -> Vec<(WaiterId, LeaseKey, RequestKey)> {
+        let waiters = self.sessions.get(&session).into_iter().flat_map(|session| &session.waiters);
+        let describe = |(&id, &slot)| {
+            let waiter = self.waiter(slot, id).filter(|waiter| !matches!(waiter.presence, Presence::Detached(_)))?;
+            Some((id, self.key_of(slot), waiter.request))
+        };
+        waiters.filter(|(id, _)| !has_stream(**id)).filter_map(describe).collect()
+    }
+
     /// Inserts a session and its timer. Restoring a snapshot uses this too.
     pub(crate) fn insert_session(&mut self, id: SessionId, session: Session) {
         if !session.lapsed {

@@ -172,7 +172,8 @@ impl QueuedCall {
                 Err(why)
             }
             why = self.call.service.shed(), if self.call.may_be_shed => {
-                // The waiter keeps its place, and resumes it at another replica.
+                // The waiter keeps its place, and can resume it at another replica. If it does not, the registry
+                // detaches it as soon as this replica can write again.
                 self.undelivered.obtained = None;
                 Err(why)
             }

@@ -6,6 +6,7 @@
 //! sent only when they change. For a stream that does not read, one update is kept: the end of its wait, or else its
 //! newest position. The stream of a worker gets no positions, and learns only that there are shards to look up.
 
+mod abandoned;
 mod turns;
 
 use std::{
@@ -158,12 +159,13 @@ impl WaiterRegistry {
         self.shared.streams.lock().by_waiter.get(&waiter).is_some_and(|stream| !stream.updates.is_closed())
     }
 
-    /// Keeps the session alive while any call waits here, and sends positions. Closes the session at `stopping`; spawn
-    /// it once.
+    /// Keeps the session alive while any call waits here, sends positions, and detaches abandoned waiters. Closes the
+    /// session at `stopping`; spawn it once.
     pub(crate) async fn run(&self, router: Router, applied_state: Arc<AppliedState>, stopping: CancellationToken) {
         tokio::select! {
             () = self.keep_session_alive(&router) => {}
             () = self.send_positions(&applied_state) => {}
+            () = self.detach_abandoned(&router, &applied_state) => {}
             () = stopping.cancelled() => {}
         }
         if self.shared.tickets.load(Ordering::Relaxed) > 0

@@ -263,3 +263,29 @@ fn grant_that_an_old_stream_has_got_also_reaches_the_call_that_takes_its_place()
     drop(old);
     assert_eq!(new_holder(ticket.subscribe(waiter, position).newest().unwrap()), "last");
 }
+
+#[tokio::test]
+async fn waiter_is_abandoned_only_while_it_is_attached_here_without_a_call() {
+    let mut fixture = Fixture::new();
+    let detachable = |fixture: &Fixture| {
+        let found = fixture.waiters.find_abandoned(&fixture.applied_state.table.read());
+        Vec::from_iter(found.iter().filter(|it| fixture.waiters.turn_to_detach(it).is_some()).map(|it| it.waiter))
+    };
+    fixture.acquire("a", SessionId(0));
+    fixture.queue("c", ELSEWHERE);
+    let mut ticket = fixture.waiters.ticket(request());
+    let turn = ticket.turns.take().await;
+    let (waiter, position) = fixture.queue("b", HERE);
+    assert_eq!(detachable(&fixture), [], "the call has not subscribed yet");
+    let found_early = fixture.waiters.find_abandoned(&fixture.applied_state.table.read());
+    let updates = ticket.subscribe(waiter, position);
+    drop(turn);
+    assert!(fixture.waiters.turn_to_detach(&found_early[0]).is_none(), "the call has subscribed since the search");
+    assert_eq!(detachable(&fixture), []);
+
+    drop((updates, ticket, found_early));
+    assert_eq!(detachable(&fixture), [waiter]);
+    fixture.apply(Core::Detach(Box::new(tenure_lease::Detach { key: key(), session: HERE, waiter })));
+    assert_eq!(detachable(&fixture), []);
+    assert!(fixture.waiters.shared.requests.is_empty());
+}

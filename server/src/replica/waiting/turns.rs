@@ -10,11 +10,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_lease::LeaseKey;
+use tenure_lease::{LeaseKey, engine::RequestKey};
 use tokio::sync::OwnedMutexGuard;
 
 /// Everything by which the lease table tells one request from another.
-#[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct RequestName {
     pub(crate) key: LeaseKey,
     pub(crate) holder: Arc<str>,
@@ -24,14 +23,20 @@ pub(crate) struct RequestName {
 
 /// The requests that have calls at this replica.
 #[derive(Clone, Default)]
-pub(super) struct Requests(Arc<Mutex<HashMap<RequestName, Weak<Turns>>>>);
+pub(super) struct Requests(Arc<Mutex<HashMap<RequestKey, Weak<Turns>>>>);
 
 impl Requests {
     pub(super) fn turns_of(&self, name: RequestName) -> Arc<Turns> {
+        let digest = RequestKey::of(&name.key, &name.holder, &name.id, name.principal.as_ref());
+        self.turns_of_digest(name.key, digest)
+    }
+
+    /// Returns the same for a request from the lease table, which keeps only its digest.
+    pub(super) fn turns_of_digest(&self, key: LeaseKey, digest: RequestKey) -> Arc<Turns> {
         let mut requests = self.0.lock();
-        requests.get(&name).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let turns = Arc::new(Turns { name: name.clone(), requests: self.clone(), lock: Arc::default() });
-            requests.insert(name, Arc::downgrade(&turns));
+        requests.get(&digest).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let turns = Arc::new(Turns { key, digest, requests: self.clone(), lock: Arc::default() });
+            requests.insert(digest, Arc::downgrade(&turns));
             turns
         })
     }
@@ -44,7 +49,8 @@ impl Requests {
 
 /// The lock that all calls of one request share.
 pub(crate) struct Turns {
-    name: RequestName,
+    key: LeaseKey,
+    digest: RequestKey,
     requests: Requests,
     lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -58,12 +64,17 @@ impl Turns {
         self.lock.clone().lock_owned().await
     }
 
+    /// Takes the turn if nobody has it.
+    pub(super) fn try_take(&self) -> Option<Turn> {
+        self.lock.clone().try_lock_owned().ok()
+    }
+
     pub(super) fn is_taken(&self) -> bool {
         self.lock.try_lock().is_err()
     }
 
     pub(crate) const fn key(&self) -> &LeaseKey {
-        &self.name.key
+        &self.key
     }
 }
 
@@ -71,8 +82,8 @@ impl Drop for Turns {
     fn drop(&mut self) {
         let mut requests = self.requests.0.lock();
         // A new call may have taken the entry over meanwhile.
-        if requests.get(&self.name).is_some_and(|turns| turns.strong_count() == 0) {
-            requests.remove(&self.name);
+        if requests.get(&self.digest).is_some_and(|turns| turns.strong_count() == 0) {
+            requests.remove(&self.digest);
         }
     }
 }

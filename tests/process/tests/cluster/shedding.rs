@@ -10,7 +10,7 @@ use tenure_tests::{
     kube::{self, KubeApi},
     replica::Replica,
     v1,
-    wait::{answered, eventually, soon},
+    wait::{HANG_TIMEOUT, answered, eventually, eventually_within, soon},
     waiter::Waiter,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -107,6 +107,41 @@ async fn replica_without_a_quorum_sheds_its_clients_and_waiters_keep_their_place
     let next = second.granted().await?;
     ensure!(soon(patient).await???.is_some_and(|leader| leader.token == next.token));
     ensure!(!old_sdk.is_finished(), "an old SDK behind a balancer could not resume its watch");
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn waiters_whose_streams_end_without_a_quorum_are_skipped_afterwards() -> anyhow::Result<()> {
+    let mut cluster = Cluster::calm("shed-waiters").await?;
+    // A follower cannot append to the log by itself, so everything that it submits without a quorum is lost.
+    let raft_leader = cluster.raft_leader().await?;
+    let survivor = raft_leader % 3 + 1;
+    let api = cluster.replica(survivor)?.api.clone();
+    let token = api.grant(request("first")).await?.token;
+    let impatient = Waiter::join(&api, request("hangs-up")).await?;
+    let without_id = v1::AcquireRequest { request_id: String::new(), ..request("without-id") };
+    let shed = [Waiter::join(&api, without_id).await?, Waiter::join(&api, request("gives-up")).await?];
+
+    cluster.replica(raft_leader)?.kill()?;
+    cluster.replica(survivor % 3 + 1)?.kill()?;
+    drop(impatient);
+    for waiter in shed {
+        is_shed(Err::<(), _>(waiter.granted().await.unwrap_err().downcast()?))?;
+    }
+    cluster.replica(raft_leader)?.spawn()?;
+
+    // This waiter keeps the replica's session alive, to which the others belong too.
+    let live = eventually(async || Waiter::join(&Api::new(&api.addr), request("live")).await).await?;
+    let api = Api::new(&api.addr);
+    eventually_within(HANG_TIMEOUT, async || {
+        let queue = api.queue("lock").await?;
+        ensure!(queue.iter().all(|waiter| waiter.detached == (waiter.holder != "live")), "{queue:?}");
+        Ok(())
+    })
+    .await?;
+    answered(|| api.release("default", "lock", token)).await?;
+    let holds = live.granted().await?.recent_holds;
+    ensure!(holds.iter().all(|hold| ["first", "live"].contains(&hold.holder.as_str())), "{holds:?}");
     cluster.passed()
 }
 
