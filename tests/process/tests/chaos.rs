@@ -2,13 +2,15 @@
 //!
 //! This is a test binary of its own, because a busy machine would serve too few operations.
 
-use std::{path::Path, process::Command};
+use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context as _, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use tenure_tests::{
-    Cluster,
+    Cluster, Tool,
     chaos::{
         fleet::{Completion, Shift, is_balanced, run_violations, shard_violations},
+        user,
         workers::{Habit, Orders, Role, Work, Worker, violations, works_of},
     },
     clock,
@@ -43,9 +45,40 @@ fn chaos_among_clients_of_kubernetes_violates_nothing() -> anyhow::Result<()> {
     run_scenarios("chaos_among_clients_of_kubernetes_violates_nothing", "kube-elections")
 }
 
+/// Returns the descendants of a process.
+fn descendants(pid: i32) -> Vec<i32> {
+    let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let children = String::from_iter(tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok()));
+    let children = children.split_whitespace().filter_map(|child| child.parse().ok());
+    children.flat_map(|child| descendants(child).into_iter().chain([child])).collect()
+}
+
+/// Tells whether a process is a user that has already made some hundreds of calls.
+fn is_busy_user(pid: i32) -> bool {
+    let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let orders = command.split('\0').nth(2).and_then(|orders| serde_json::from_str::<user::Orders>(orders).ok());
+    orders.and_then(|orders| fs::metadata(orders.journal).ok()).is_some_and(|journal| journal.len() > 100_000)
+}
+
+#[tokio::test]
+async fn aborted_run_fails_without_reporting_a_violation() -> anyhow::Result<()> {
+    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_chaos"));
+    command.args(["run", "healthy-soak", "--seconds", "60"]);
+    let run = Tool::spawn(command)?;
+    let harness = run.pid().as_raw_nonzero().get();
+    let busy_user = async || descendants(harness).into_iter().find(|pid| is_busy_user(*pid)).context("no user is busy");
+    let user = eventually(busy_user).await?;
+    kill_process(Pid::from_raw(user).context("a process has an id")?, Signal::KILL)?;
+    let report = run.ended().await?.exited(1)?.out;
+    ensure!(report.contains("ended by itself") && report.contains(" violations=0 wrong=1 FAILED"), "{report}");
+    // The run keeps the files of its cluster, as after any failure.
+    let kept = report.lines().find_map(|line| line.strip_prefix("kept: ")).context("no files are kept")?;
+    Ok(fs::remove_dir_all(kept)?)
+}
+
 #[test]
 fn page_about_chaos_has_every_scenario_as_it_is() -> anyhow::Result<()> {
-    let page = std::fs::read_to_string(tenure_tests::binaries::repository().join("docs/contributing/chaos.md"))?;
+    let page = fs::read_to_string(tenure_tests::binaries::repository().join("docs/contributing/chaos.md"))?;
     let table = tenure_tests::chaos::table();
     ensure!(page.contains(&table), "`chaos list --markdown` prints what belongs there:\n{table}");
     Ok(())

@@ -164,15 +164,31 @@ pub(super) fn sweep() {
 
 async fn attempt(plan: Plan, setup: Setup, history: &Arc<History>, summary: &mut Summary) -> anyhow::Result<()> {
     let (mut context, _store) = build(plan, setup, history).await?;
+    if let Err(error) = exercise(&mut context, history, summary).await {
+        // The watchers have recorded the effects of calls that are only in the journals so far. Without those calls,
+        // the checker would report each effect as a violation.
+        if let Err(unread) = context.users.abort() {
+            summary.wrong.push(format!("the journals are incomplete, so violations may be false: {unread:#}"));
+        }
+        return Err(error);
+    }
+    let ScenarioContext { cluster, users, .. } = context;
+    drop(users);
+    cluster.passed()
+}
+
+/// Runs the users before, during and after the faults, and then shuts everything down.
+async fn exercise(context: &mut ScenarioContext, history: &Arc<History>, summary: &mut Summary) -> anyhow::Result<()> {
+    let plan = context.plan;
     let start = context.cluster.api().grant(api::acquire(NAMESPACE, "first", "harness", 1_000)).await?.revision;
     let mut watchers: Vec<Watcher> =
         (0..2).map(|at| Watcher::recorded(&context.cluster.apis(), at, NAMESPACE, start, history)).collect();
     context.users.start()?;
-    summary.rates[0] = serve_without_faults(&mut context, Duration::from_secs(2)).await.context("before")?;
+    summary.rates[0] = serve_without_faults(context, Duration::from_secs(2)).await.context("before")?;
 
     let begun = clock::now();
     context.until = begun + clock::nanos(Duration::from_secs(plan.seconds));
-    (plan.scenario.act)(&mut context).await.with_context(|| format!("while {}", plan.scenario.what))?;
+    (plan.scenario.act)(context).await.with_context(|| format!("while {}", plan.scenario.what))?;
     context.users.read()?;
     let (passed, served) = (clock::since(begun).as_secs().max(1), context.users.served(begun, u64::MAX) as u64);
     summary.rates[1] = served / passed;
@@ -182,9 +198,9 @@ async fn attempt(plan: Plan, setup: Setup, history: &Arc<History>, summary: &mut
             .push(format!("{served} operations were served while {}: too few to show anything", plan.scenario.what));
     }
 
-    heal(&mut context).await.context("healing")?;
+    heal(context).await.context("healing")?;
     context.history.record(HistoryEvent::Calm);
-    summary.rates[2] = serve_without_faults(&mut context, Duration::from_secs(3)).await.context("after")?;
+    summary.rates[2] = serve_without_faults(context, Duration::from_secs(3)).await.context("after")?;
 
     context.users.stop().await?;
     summary.elections = context.observers.changes();
@@ -206,10 +222,7 @@ async fn attempt(plan: Plan, setup: Setup, history: &Arc<History>, summary: &mut
         watcher.stop().await?;
     }
     context.observers = Observers::default();
-    shut_down(&mut context, summary).await?;
-    let ScenarioContext { cluster, users, .. } = context;
-    drop(users);
-    cluster.passed()
+    shut_down(context, summary).await
 }
 
 fn meta(plan: &Plan, setup: &Setup) -> Meta {

@@ -179,6 +179,16 @@ impl UserProcesses {
         self.read()
     }
 
+    /// Kills all users, and reads the rest of their journals. Unlike [`Self::stop`], this works during any fault.
+    pub fn abort(&mut self) -> anyhow::Result<()> {
+        for at in 0..self.processes.len() {
+            if self.processes[at].child.is_some() {
+                self.kill(at)?;
+            }
+        }
+        self.read()
+    }
+
     /// Reads the new part of all journals.
     pub fn read(&mut self) -> anyhow::Result<()> {
         for user in &mut self.processes {
