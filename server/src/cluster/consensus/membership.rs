@@ -151,6 +151,11 @@ impl Consensus {
         }
     }
 
+    /// Commits an entry without commands, and returns its index.
+    pub(crate) async fn commit_blank(&self) -> Result<u64, ChangeMembersError> {
+        self.inner.raft.write_blank().await.map(|written| written.log_id.index()).map_err(refused)
+    }
+
     /// Returns the voter to which the raft leader of the present term hands over.
     pub(crate) fn transfer_under_way(&self) -> Option<u64> {
         let (term, to) = (*self.inner.transfer.lock())?;

@@ -1,9 +1,16 @@
 //! Changes of the members, as the raft leader makes them.
+//!
+//! **Invariant**: the voters change only after a quorum of the old and of the new voters has stored an entry that was
+//! written for this change. Raft cannot take a joint membership back, so one that lacks a quorum stops the cluster.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, pin::pin, time::Duration};
 
+use tenure_lease::bug;
 use tenure_proto::peer::v1::{ChangeMembersRequest, change_members_request::Change};
-use tokio::{sync::MutexGuard, time::timeout};
+use tokio::{
+    sync::MutexGuard,
+    time::{sleep, timeout},
+};
 
 use super::{Members, MembershipError, TRANSFER_TIMEOUT, node_of, survey::supported_by};
 use crate::{
@@ -15,8 +22,10 @@ use crate::{
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time that the old and the new voters have to commit a change.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// A voter that was silent for longer does not count as running.
-const MAX_SILENCE: Duration = Duration::from_secs(2);
+/// The time that the members have to store the entry which proves that they work.
+const PROOF_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time between two checks of who has stored that entry.
+const PROOF_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The time between two looks at how far the other members are.
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time in which a learner that has caught up gets the entries that the log has.
@@ -97,7 +106,7 @@ impl Members {
             }
             Some(_) => {
                 return Err(MembershipError::Refused(format!(
-                    "node {id} is a member with another data directory than the one at {address}: remove the member first, then add it anew"
+                    "node {id} is a member with another data directory than the one at {address}. If its volume is not mounted there, mount it. Otherwise, remove the member first, then add it anew"
                 )));
             }
             None if hello.cluster_id.is_empty() => {}
@@ -131,7 +140,7 @@ impl Members {
         }
         let reaches = |due: u64| async move {
             while self.current().is_ok() && !self.consensus.progress().is_caught_up(id, due) {
-                tokio::time::sleep(PROGRESS_POLL_INTERVAL).await;
+                sleep(PROGRESS_POLL_INTERVAL).await;
             }
         };
         let caught_up = async {
@@ -162,26 +171,42 @@ impl Members {
         self.catch_up(id).await?;
         let _turn = self.turn_to_change().await?;
         self.ask(id, &member.node, false).await;
-        match self.stays_learner(id) {
-            _ if !is_wanted() => Ok(()),
-            Some(false) => committed(self.consensus.promote(id)).await,
-            Some(true) => Err(MembershipError::Refused(format!(
-                "node {id} stays a learner, because its configuration has learner = true: to make it a voter, restart it without that, and repeat the call"
-            ))),
-            None => Err(MembershipError::NewReplicaUnreachable(format!(
+        let unreachable = || {
+            MembershipError::NewReplicaUnreachable(format!(
                 "node {id} is a learner and does not answer: repeat the call when it runs"
-            ))),
+            ))
+        };
+        match self.stays_learner(id) {
+            _ if !is_wanted() => return Ok(()),
+            Some(false) => {}
+            Some(true) => {
+                return Err(MembershipError::Refused(format!(
+                    "node {id} stays a learner, because its configuration has learner = true: to make it a voter, restart it without that, and repeat the call"
+                )));
+            }
+            None => return Err(unreachable()),
         }
+        // A quorum of the old voters and the learner are a quorum of the new voters.
+        if !self.missing_for_quorum(&[id]).await?.is_empty() {
+            return Err(unreachable());
+        }
+        if !is_wanted() {
+            return Ok(());
+        }
+        committed(self.consensus.promote(id)).await
     }
 
     /// Removes a member, unless the voters that are left could not elect a raft leader. A raft leader that shall be
     /// removed hands over first, and its successor removes it.
     async fn remove_member(&self, id: u64) -> Result<(), MembershipError> {
-        self.current()?.get(&id).ok_or(MembershipError::NotAMember(id))?;
+        let was_member = self.current()?.contains_key(&id);
+        // Even "not a member" has to wait. The operator then deletes the replica's data, and an earlier attempt to remove
+        // it may not be committed yet.
         let _turn = self.turn_to_change().await?;
         let members = self.current()?;
-        // The change that has just ended may have been this one.
-        let Some(member) = members.get(&id) else { return Ok(()) };
+        let Some(member) = members.get(&id) else {
+            return if was_member { Ok(()) } else { Err(MembershipError::NotAMember(id)) };
+        };
         if member.voter {
             let voters: Vec<u64> = members
                 .iter()
@@ -191,8 +216,8 @@ impl Members {
             if voters.is_empty() {
                 return Err(MembershipError::Refused(format!("node {id} is the only voter: add another member first")));
             }
-            let silent = self.silent_voters(&voters).await;
-            if silent.len() * 2 >= voters.len() {
+            let silent = self.missing_for_quorum(&voters).await?;
+            if !silent.is_empty() {
                 return Err(MembershipError::Refused(format!(
                     "without node {id} the voters would be {voters:?}, and {silent:?} do not answer: the cluster would stop. Start them, or remove them first"
                 )));
@@ -212,24 +237,41 @@ impl Members {
         Ok(())
     }
 
-    /// Returns the voters that do not answer. A new raft leader has not heard of anybody yet, so this waits for a
-    /// majority before it gives up.
-    async fn silent_voters(&self, voters: &[u64]) -> Vec<u64> {
-        let max_silence = self.peers.patience(MAX_SILENCE).as_millis();
-        let mut polls = max_silence / PROGRESS_POLL_INTERVAL.as_millis();
-        loop {
-            let progress = self.consensus.progress();
-            let is_silent = |id: &u64| {
-                let last_contact_ms = progress.peers.get(id).and_then(|peer| peer.last_contact_ms);
-                *id != self.consensus.node_id() && last_contact_ms.is_none_or(|ms| u128::from(ms) > max_silence)
-            };
-            let silent: Vec<u64> = voters.iter().copied().filter(is_silent).collect();
-            if silent.len() * 2 < voters.len() || polls == 0 {
-                return silent;
+    /// Commits a fresh entry, and waits until a majority of `members` has stored it. If that does not happen in time,
+    /// returns those that lack it. A recent contact would prove less: a member may have failed since then.
+    async fn missing_for_quorum(&self, members: &[u64]) -> Result<Vec<u64>, MembershipError> {
+        let patience = self.peers.patience(PROOF_TIMEOUT);
+        let mut deadline = pin!(sleep(patience));
+        let index = tokio::select! {
+            biased;
+            index = self.consensus.commit_blank() => index?,
+            () = &mut deadline => {
+                return Err(MembershipError::Refused(format!(
+                    "nothing was changed, because the voters did not commit a write within {patience:?}: `tenure cluster health` shows which of them to repair"
+                )));
             }
-            polls -= 1;
-            tokio::time::sleep(PROGRESS_POLL_INTERVAL).await;
+        };
+        loop {
+            self.current()?;
+            let missing: Vec<u64> = members.iter().copied().filter(|id| !self.has_stored(*id, index)).collect();
+            if 2 * missing.len() < members.len() {
+                return Ok(Vec::new());
+            }
+            if timeout(PROOF_POLL_INTERVAL, &mut deadline).await.is_ok() {
+                return Ok(missing);
+            }
         }
+    }
+
+    fn has_stored(&self, id: u64, index: u64) -> bool {
+        if id == self.consensus.node_id() {
+            return self.consensus.disk().0.durable_index >= index;
+        }
+        let peer = self.consensus.progress().peers.get(&id).copied().unwrap_or_default();
+        if bug!("bug_trusts_recent_contact") {
+            return peer.last_contact_ms.is_some_and(|ms| ms <= 2_000);
+        }
+        peer.matched_index >= index
     }
 
     /// Hands raft leadership to a voter. `None` chooses the one that has most of the log.
