@@ -4,7 +4,8 @@
 //! id, and calls for the old one are refused. So the replica can neither vote nor acknowledge as the member that it
 //! was.
 
-use tenure_proto::peer::v1::Vote;
+use tenure_lease::bug;
+use tenure_proto::peer::v1::{Vote, VoteRequest};
 use tonic::{Status, metadata::MetadataMap};
 
 use crate::{
@@ -13,8 +14,11 @@ use crate::{
         peer::{CLUSTER, FROM, TO},
     },
     ports::certificate_owner::CertificateOwner,
-    storage::identity::Identity,
+    storage::{identity::Identity, log::LogPosition},
 };
+
+const OUTDATED: &str =
+    "one of the two has missed a replacement. `tenure cluster status -o wide` shows the current members";
 
 /// The result of the check.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,8 +28,7 @@ pub(super) enum Verdict {
     /// The call may be served after joining this cluster: the replica belongs to none yet, and the caller's cluster has
     /// it as a member.
     Join(String),
-    /// The call is refused, because the cluster knows this node id with another replica id: this directory is not that
-    /// member's.
+    /// The call is refused, because this replica is empty, and the cluster knows its node id with another replica id.
     NotThatReplica(String),
     /// The call is refused.
     Refuse(String),
@@ -39,8 +42,34 @@ pub(super) enum CallKind {
     Follow,
     /// A comparison of memberships or vitals. A replica that was removed may make it too.
     Compare,
-    /// A vote, or any other call that depends on the caller's membership.
+    /// A vote or a pre-vote, with the position of the candidate's membership if it has sent one.
+    Vote(Option<LogPosition>),
+    /// Any other call that depends on the caller's membership.
     Other,
+}
+
+impl CallKind {
+    pub(super) fn of_vote(request: &VoteRequest) -> Self {
+        Self::Vote(request.membership.map(|at| LogPosition { term: at.term, node: at.node, index: at.index }))
+    }
+
+    /// Tells whether the caller has to match this replica's membership.
+    fn needs_known_caller(self, known: &RaftLeadership) -> bool {
+        match self {
+            Self::Follow | Self::Compare => false,
+            Self::Vote(_) if bug!("bug_rejects_replaced_candidate") => true,
+            // A voter that was down may have missed the change that added the candidate, and the quorum may need its
+            // vote. The candidate counts only votes from the replica ids in its own, newer membership.
+            Self::Vote(Some(members_at)) => Some(members_at) <= known.members_at,
+            Self::Vote(None) | Self::Other => true,
+        }
+    }
+}
+
+/// Returns the replica id of the caller. It is empty if the call does not pass [`check`].
+pub(super) fn replica_id_of_caller(metadata: &MetadataMap) -> String {
+    let from = metadata.get(FROM).and_then(|value| value.to_str().ok()).and_then(parse);
+    from.map(|(_, replica_id)| replica_id.to_owned()).unwrap_or_default()
 }
 
 /// Checks the metadata of a call.
@@ -60,18 +89,26 @@ pub(super) fn check(metadata: &MetadataMap, identity: &Identity, known: &RaftLea
     if to.0 != id {
         return Verdict::Refuse(format!("this is node {id}, not node {}: the address on record is wrong", to.0));
     }
-    if to.1 != replica {
+    if to.1 != replica && identity.cluster_id().is_none() {
         return Verdict::NotThatReplica(format!(
-            "this is node {id} with the data directory {replica}; the cluster knows node {id} with {}. This one does not have what that one voted \
-             and acknowledged: remove member {id} and add it anew (it comes back as a learner)",
+            "node {id} has an empty data directory, but the cluster knows it with the data directory {}. Is its volume \
+             mounted? If not, stop the replica, mount the volume, and start it again. If the data is lost, remove \
+             member {id} and add it anew",
+            to.1
+        ));
+    }
+    // Either side may have missed a replacement, so neither of the next two messages advises removing a member.
+    if to.1 != replica {
+        return Verdict::Refuse(format!(
+            "this is node {id} with the data directory {replica}, but the caller expects {}: {OUTDATED}",
             to.1
         ));
     }
     match known.nodes.get(&from.0) {
-        _ if kind != CallKind::Other => {}
+        _ if !kind.needs_known_caller(known) => {}
         Some(member) if member.node.replica_id != from.1 => {
             return Verdict::Refuse(format!(
-                "the cluster knows node {} with the data directory {}, not {}: remove the member and add it anew",
+                "node {id} knows node {} with the data directory {}, not {}: {OUTDATED}",
                 from.0, member.node.replica_id, from.1
             ));
         }
@@ -201,6 +238,19 @@ mod tests {
         assert_eq!(check(&call("4/any", &me), &identity, &known(false, "old"), CallKind::Other), Verdict::Serve);
     }
 
+    #[tokio::test]
+    async fn voter_accepts_an_unknown_candidate_only_if_its_membership_is_newer() {
+        let (_dir, identity) = replica_one().await;
+        let at = |index| Some(LogPosition { term: 1, node: 1, index });
+        let known = RaftLeadership { members_at: at(10), ..known(false, "old") };
+        let vote =
+            |members_at| check(&call("3/new", &format!("1/{OWN}")), &identity, &known, CallKind::Vote(members_at));
+        assert_eq!(vote(at(11)), Verdict::Serve);
+        for members_at in [at(10), at(9), None] {
+            assert!(matches!(vote(members_at), Verdict::Refuse(_)), "{members_at:?}");
+        }
+    }
+
     #[test]
     fn empty_replica_joins_no_cluster_without_an_id() {
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -217,7 +267,7 @@ mod tests {
         for leading in [false, true] {
             assert!(matches!(
                 check(&call("3/new", "1/another"), &identity, &known(leading, "new"), CallKind::Other),
-                Verdict::NotThatReplica(_)
+                Verdict::Refuse(why) if !why.contains("remove")
             ));
             assert!(matches!(
                 check(&call("3/new", &format!("2/{OWN}")), &identity, &known(leading, "new"), CallKind::Other),

@@ -261,28 +261,29 @@ impl peer_service_server::PeerService for PeerService {
     async fn append(&self, request: Request<Streaming<AppendRequest>>) -> Result<Response<Self::AppendStream>, Status> {
         let sender = self.check(request.metadata(), request.extensions(), CallKind::Follow).await?;
         let is_heartbeat = request.metadata().contains_key(HEARTBEAT);
+        let replica_id = check::replica_id_of_caller(request.metadata());
         let mut requests = request
             .into_inner()
             .map(move |request| request.and_then(|request| sender.check_vote(request.vote.as_ref()).map(|()| request)));
         if is_heartbeat {
             let heartbeat =
                 requests.next().await.ok_or_else(|| Status::invalid_argument("a heartbeat is missing"))??;
-            let answer = self.consensus.heartbeat(heartbeat).await;
+            let answer = self.consensus.heartbeat(&replica_id, heartbeat).await;
             // A request that is dropped before its end is reset.
             requests.next().await;
             return Ok(Response::new(futures::stream::iter([answer]).boxed()));
         }
-        Ok(Response::new(self.consensus.append(requests)))
+        Ok(Response::new(self.consensus.append(replica_id, requests)))
     }
 
     async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
-        let sender = self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        let sender = self.check(request.metadata(), request.extensions(), CallKind::of_vote(request.get_ref())).await?;
         sender.check_vote(request.get_ref().vote.as_ref())?;
         self.consensus.vote(request.into_inner()).await.map(Response::new)
     }
 
     async fn pre_vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
-        let sender = self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        let sender = self.check(request.metadata(), request.extensions(), CallKind::of_vote(request.get_ref())).await?;
         sender.check_vote(request.get_ref().vote.as_ref())?;
         self.consensus.pre_vote(request.into_inner()).await.map(Response::new)
     }
@@ -301,13 +302,14 @@ impl peer_service_server::PeerService for PeerService {
         request: Request<Streaming<InstallSnapshotRequest>>,
     ) -> Result<Response<InstallSnapshotResponse>, Status> {
         let sender = self.check(request.metadata(), request.extensions(), CallKind::Follow).await?;
+        let replica_id = check::replica_id_of_caller(request.metadata());
         let chunks = request.into_inner().map(move |chunk| {
             chunk.and_then(|chunk| match &chunk.head {
                 Some(head) => sender.check_vote(head.vote.as_ref()).map(|()| chunk),
                 None => Ok(chunk),
             })
         });
-        self.consensus.install_snapshot(chunks).await.map(Response::new)
+        self.consensus.install_snapshot(&replica_id, chunks).await.map(Response::new)
     }
 
     type ForwardStream = ForwardResponses;

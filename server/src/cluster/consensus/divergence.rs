@@ -3,6 +3,9 @@
 //!
 //! A follower that lacks entries which it has acknowledged gets them again. But if it has helped to elect a raft leader
 //! without them, the replicas that have applied these entries have another table than the cluster. They stop for good.
+//!
+//! Stopping is permanent, so a replica believes only a sender that its own membership lists as a voter. It rejects any
+//! other sender with a contradicting log, and keeps running.
 
 use std::sync::Arc;
 
@@ -12,6 +15,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
+use tenure_lease::bug;
 use tonic::Status;
 
 use super::{
@@ -83,27 +87,52 @@ impl Consensus {
 
     /// Stops this replica if entries of a raft leader contradict what is applied here. openraft does not compare entries
     /// that are committed. Comparing with the last one is enough, because replication cannot pass its index unseen.
-    pub(super) fn check_history(&self, vote: &Vote, ids: impl IntoIterator<Item = LogId>) -> Result<(), Status> {
+    pub(super) fn check_history(
+        &self,
+        sender: &str,
+        vote: &Vote,
+        ids: impl IntoIterator<Item = LogId>,
+    ) -> Result<(), Status> {
         let applied = self.inner.raft.data_metrics().borrow_watched().last_applied;
+        let leader = vote.leader_id();
         if let Some(applied) = applied
             && let Some(id) = ids.into_iter().find(|id| contradict(id, &applied))
             // A deposed raft leader may have other entries.
             && !self.inner.log.has_voted_after(vote)
-            && vote.leader_id() >= applied.committed_leader_id()
+            && leader >= applied.committed_leader_id()
         {
             let [here, there] =
                 [applied, id].map(|id| format!("{} of term {}", id.index(), id.committed_leader_id().term));
-            self.stop_as_diverged(&format!(
-                "the raft leader, node {}, contradicts what is committed here: it has entry {there}, and this replica \
-                 has applied entry {here}. Another member was set back to an older copy, so the cluster has lost \
-                 changes that it had acknowledged",
-                vote.leader_id().node_id
+            let node = leader.node_id;
+            if self.is_voter(node, sender) || bug!("bug_diverges_for_any_sender") {
+                self.stop_as_diverged(&format!(
+                    "the raft leader, node {node}, contradicts what is committed here: it has entry {there}, and this \
+                     replica has applied entry {here}. Another member was set back to an older copy, so the cluster \
+                     has lost changes that it had acknowledged"
+                ));
+            } else if self.inner.distrusted_leader.lock().replace(*leader) != Some(*leader) {
+                tracing::error!(
+                    "rejecting node {node} as Raft leader: it is not a voter in this replica's membership, and it has \
+                     entry {there}, whereas this replica has applied entry {here}. If node {node} was added recently, \
+                     upgrade it. If `tenure cluster health` keeps reporting this replica, replace this replica"
+                );
+            }
+        }
+        if let Some(why) = self.inner.diverged.get() {
+            return Err(Status::failed_precondition(why.clone()));
+        }
+        // Its heartbeats contradict nothing, but they would keep this replica from electing a real Raft leader.
+        if *self.inner.distrusted_leader.lock() == Some(*leader) {
+            return Err(Status::failed_precondition(
+                "the caller is not a voter in this replica's membership, and its log contradicts the committed one",
             ));
         }
-        match self.inner.diverged.get() {
-            Some(why) => Err(Status::failed_precondition(why.clone())),
-            None => Ok(()),
-        }
+        Ok(())
+    }
+
+    fn is_voter(&self, node_id: u64, replica_id: &str) -> bool {
+        let known = self.inner.leadership.current();
+        known.nodes.get(&node_id).is_some_and(|member| member.voter && member.node.replica_id == replica_id)
     }
 
     /// Ends this replica, whose data differs from the cluster's, and keeps it from starting again.

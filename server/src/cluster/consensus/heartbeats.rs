@@ -10,7 +10,8 @@
 
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
+use tenure_proto::peer::v1 as pb;
 use tokio::{task::JoinSet, time::timeout};
 
 use super::{
@@ -43,9 +44,8 @@ pub(super) async fn exchange(mut client: PeerClient, heartbeat: Heartbeat, patie
 
 /// Asks a follower for its vote by a pre-vote, which changes nothing there and which every release answers. Returns what
 /// a heartbeat would.
-pub(super) async fn probe(mut client: PeerClient, own: Vote, patience: Duration) -> Answer {
-    let request = VoteRequest::new(Vote::new(own.leader_id().term, own.leader_id().node_id), None);
-    let call = client.pre_vote(wire::vote_request_to(&request));
+pub(super) async fn probe(mut client: PeerClient, request: pb::VoteRequest, own: Vote, patience: Duration) -> Answer {
+    let call = client.pre_vote(request);
     let answer = timeout(patience, call).await.map_err(|_| "no answer in time")?.map_err(|status| describe(&status))?;
     let theirs = wire::vote_response_from(answer.into_inner()).map_err(|error| error.to_string())?.vote;
     Ok(if theirs.leader_id() > own.leader_id() { Err(AppendError::HigherVote(theirs)) } else { Ok(None) })

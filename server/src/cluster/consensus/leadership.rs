@@ -17,12 +17,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     election::{Election, RaftRole, Role, Stall},
-    removal::OwnMembership,
+    log_store::position,
+    own_membership::OwnMembership,
     state_machine::Raft,
     types::{LogId, StoredMembership, TypeConfig},
     voters::Voters,
 };
-use crate::cluster::peer::{Node, Peers};
+use crate::{
+    cluster::peer::{Node, Peers},
+    storage::log::LogPosition,
+};
 
 type ServerMetrics = RaftServerMetrics<TypeConfig>;
 
@@ -40,6 +44,10 @@ pub(crate) struct RaftLeadership {
     /// The voters and learners, by node id.
     pub(crate) nodes: Arc<BTreeMap<u64, Member>>,
     pub(crate) voters: Voters,
+    /// The log entry that set `nodes` and `voters`.
+    pub(crate) members_at: Option<LogPosition>,
+    /// True if the membership lists this replica itself, and not a former member with its node id.
+    pub(crate) may_lead: bool,
     /// True if this replica was a member and is none any more, for good. It then has nothing to say about the
     /// cluster.
     pub(crate) removed: bool,
@@ -105,9 +113,8 @@ impl LeadershipMonitor {
         self.leadership_tx.send_if_modified(|known| {
             new.changes = known.changes + u64::from(new.raft_leader.is_some() && new.raft_leader != known.raft_leader);
             let changed = **known != new;
-            if new.removed && !known.removed {
-                // A removed replica cannot win an election, and would only disturb the members.
-                self.raft.runtime_config().elect(false);
+            if known.may_lead != new.may_lead {
+                self.raft.runtime_config().elect(new.may_lead);
             }
             if known.stall != new.stall {
                 // A raft leader that cannot write must let the others elect, even if they still answer it.
@@ -137,7 +144,17 @@ impl LeadershipMonitor {
         };
         let removed = self.leadership_tx.borrow().removed || self.is_removed(&server.membership_config);
         let voters = Voters::new(server.membership_config.membership().get_joint_config());
-        let mut leadership = RaftLeadership { term: leader_id.term, nodes, voters, removed, ..Default::default() };
+        let latest = &server.membership_config;
+        let mut leadership = RaftLeadership {
+            term: leader_id.term,
+            nodes,
+            voters,
+            members_at: latest.log_id().as_ref().map(position),
+            // A removed replica cannot win an election, and would only disturb the members.
+            may_lead: !removed && self.own_membership.may_lead(latest, &server.committed_membership_config),
+            removed,
+            ..Default::default()
+        };
         if removed {
             return leadership;
         }
@@ -147,7 +164,8 @@ impl LeadershipMonitor {
             Role::Leader => {
                 let me = RaftLeaderId { term: leader_id.term, node: leader_id.node_id };
                 leadership.raft_leader = Some(self.node_id);
-                leadership.leading = (*self.applied_leader.borrow() == me).then_some(me);
+                let has_applied_own_entry = *self.applied_leader.borrow() == me;
+                leadership.leading = (has_applied_own_entry && leadership.may_lead).then_some(me);
             }
         }
         leadership

@@ -76,12 +76,12 @@ impl LogMeter {
     }
 }
 
-fn position(id: &LogId) -> LogPosition {
+pub(super) fn position(id: &LogId) -> LogPosition {
     let leader = id.committed_leader_id();
     LogPosition { term: leader.term, node: leader.node_id, index: id.index() }
 }
 
-fn log_id_at(at: LogPosition) -> LogId {
+pub(super) fn log_id_at(at: LogPosition) -> LogId {
     log_id(at.term, at.node, at.index)
 }
 

@@ -18,10 +18,10 @@ mod log_store;
 mod membership;
 mod network;
 mod outgoing;
+mod own_membership;
 mod reachability;
 mod read_index;
 mod receive;
-mod removal;
 mod replay;
 mod room;
 mod runtime;
@@ -127,6 +127,8 @@ struct Inner {
     peers: Peers,
     log: DiskLog,
     reversions: divergence::Reversions,
+    /// The last sender whose log contradicted this replica's, and which is not known to be a voter.
+    distrusted_leader: Mutex<Option<LeaderId>>,
     /// The reason for which this replica must not serve its table, once there is one.
     diverged: SetOnce<String>,
     identity: Identity,

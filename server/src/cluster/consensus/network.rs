@@ -25,6 +25,7 @@ use super::{
     divergence::{Acknowledged, Reversions},
     election::Election,
     heartbeats::{self, Heartbeats, describe},
+    log_store::log_id_at,
     outgoing::{self, FlushSignal, UnansweredAppends},
     reachability::{Purpose, Reachability},
     snapshot::{Snapshot, SnapshotFile},
@@ -125,10 +126,22 @@ pub(crate) struct Link {
 
 impl Link {
     fn own(&mut self) -> PeerClient {
-        if let Some(member) = self.leadership.current().nodes.get(&self.target).filter(|it| it.node != self.node) {
+        // The link follows a member that moves. It never switches to another replica with the same node id.
+        if let Some(member) = self.leadership.current().nodes.get(&self.target)
+            && member.node.replica_id == self.node.replica_id
+            && member.node != self.node
+        {
             self.node = member.node.clone();
         }
         self.own.to(&self.peers, self.target, &self.node)
+    }
+
+    /// Encodes a vote request, and tells the voter how recent this replica's membership is.
+    fn vote_request(&self, request: &VoteRequest<TypeConfig>) -> pb::VoteRequest {
+        let known = self.leadership.current();
+        let members_at = known.members_at.filter(|_| known.may_lead);
+        let membership = members_at.map(|at| wire::log_id_to(&log_id_at(at)));
+        pb::VoteRequest { membership, ..wire::vote_request_to(request) }
     }
 
     async fn heartbeat(
@@ -142,7 +155,9 @@ impl Link {
         // bug_heartbeats_without_quorum: a raft leader without a majority keeps its last followers from electing.
         let call = if self.leadership.current().stall.is_some() && !tenure_lease::bug!("bug_heartbeats_without_quorum")
         {
-            heartbeats::probe(client, heartbeat.vote, patience).left_future()
+            let own = heartbeat.vote.leader_id();
+            let request = self.vote_request(&VoteRequest::new(Vote::new(own.term, own.node_id), None));
+            heartbeats::probe(client, request, heartbeat.vote, patience).left_future()
         } else {
             heartbeats::exchange(client, heartbeat, patience).right_future()
         };
@@ -288,8 +303,7 @@ impl NetVote<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let mut client = self.votes.clone();
-        let response =
-            self.call(option.hard_ttl().max(VOTE_TIMEOUT), client.vote(wire::vote_request_to(&request))).await?;
+        let response = self.call(option.hard_ttl().max(VOTE_TIMEOUT), client.vote(self.vote_request(&request))).await?;
         wire::vote_response_from(response).map_err(|error| self.invalid_response(&error))
     }
 
@@ -302,7 +316,7 @@ impl NetVote<TypeConfig> for Link {
             return Err(Unreachable::from_string(format!("the campaign is delayed: {delay:?}")).into());
         }
         let mut client = self.votes.clone();
-        let response = self.call(option.hard_ttl(), client.pre_vote(wire::vote_request_to(&request))).await?;
+        let response = self.call(option.hard_ttl(), client.pre_vote(self.vote_request(&request))).await?;
         wire::vote_response_from(response).map_err(|error| self.invalid_response(&error))
     }
 }

@@ -44,7 +44,12 @@ fn invalid(error: WireError) -> Status {
 
 impl Consensus {
     /// Appends entries as they come, and responds in order. The stream ends at the first request that is refused.
-    pub(crate) fn append<S>(&self, requests: S) -> BoxStream<'static, Result<pb::AppendResponse, Status>>
+    /// `sender` is the caller's replica id, here and below.
+    pub(crate) fn append<S>(
+        &self,
+        sender: String,
+        requests: S,
+    ) -> BoxStream<'static, Result<pb::AppendResponse, Status>>
     where
         S: Stream<Item = Result<pb::AppendRequest, Status>> + Send + Unpin + 'static,
     {
@@ -53,7 +58,7 @@ impl Consensus {
         let this = self.clone();
         let requests = requests.scan((), move |(), request| {
             // A broken connection ends the stream without an error, because nobody could receive one.
-            let checked = request.ok().map(|request| this.check_append(request));
+            let checked = request.ok().map(|request| this.check_append(&sender, request));
             futures::future::ready(checked.and_then(|it| it.map_err(|status| *refusal_slot.lock() = Some(status)).ok()))
         });
         let this = self.clone();
@@ -66,8 +71,12 @@ impl Consensus {
 
     /// Responds to a heartbeat even while openraft waits for the disk, as it does for a vote, a truncation or a new log
     /// segment. Such a response acknowledges no entry. It only says that this replica has voted for no later leader.
-    pub(crate) async fn heartbeat(&self, request: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
-        let request = self.check_append(request)?;
+    pub(crate) async fn heartbeat(
+        &self,
+        sender: &str,
+        request: pb::AppendRequest,
+    ) -> Result<pb::AppendResponse, Status> {
+        let request = self.check_append(sender, request)?;
         let vote = request.vote;
         let mut handled = std::pin::pin!(self.inner.raft.append_entries(request));
         let response = match tokio::time::timeout(HEARTBEAT_WAIT, &mut handled).await {
@@ -78,11 +87,15 @@ impl Consensus {
         Ok(self.respond(&response.map_err(stopped)?))
     }
 
-    fn check_append(&self, request: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+    fn check_append(
+        &self,
+        sender: &str,
+        request: pb::AppendRequest,
+    ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
         let request = wire::append_from(request).map_err(invalid)?;
         self.inner.check_term(&request.vote)?;
         let entries = request.entries.iter().map(|entry| entry.log_id());
-        self.check_history(&request.vote, entries.chain(request.prev_log_id).chain(request.leader_commit))?;
+        self.check_history(sender, &request.vote, entries.chain(request.prev_log_id).chain(request.leader_commit))?;
         self.check_support(&request.vote)?;
         Ok(request)
     }
@@ -148,7 +161,11 @@ impl Consensus {
     }
 
     /// Receives a snapshot into a file, verifies it, and installs it.
-    pub(crate) async fn install_snapshot<S>(&self, mut chunks: S) -> Result<pb::InstallSnapshotResponse, Status>
+    pub(crate) async fn install_snapshot<S>(
+        &self,
+        sender: &str,
+        mut chunks: S,
+    ) -> Result<pb::InstallSnapshotResponse, Status>
     where
         S: Stream<Item = Result<pb::InstallSnapshotRequest, Status>> + Send + Unpin,
     {
@@ -157,7 +174,7 @@ impl Consensus {
         let vote = wire::vote_from(head.vote).map_err(invalid)?;
         self.inner.check_term(&vote)?;
         let meta = wire::snapshot_meta_from(head.meta.unwrap_or_default()).map_err(invalid)?;
-        self.check_snapshot(&vote, &meta)?;
+        self.check_snapshot(sender, &vote, &meta)?;
         if head.size > MAX_SNAPSHOT_BYTES {
             return Err(Status::invalid_argument(format!(
                 "a snapshot of {} bytes was announced; at most {MAX_SNAPSHOT_BYTES} are received",
@@ -196,14 +213,14 @@ impl Consensus {
 
     /// Refuses a snapshot that no cluster following the protocol can produce. openraft panics on such a snapshot, and a
     /// peer can send anything.
-    fn check_snapshot(&self, vote: &Vote, meta: &SnapshotMeta) -> Result<(), Status> {
+    fn check_snapshot(&self, sender: &str, vote: &Vote, meta: &SnapshotMeta) -> Result<(), Status> {
         let Some(last) = meta.last_log_id else {
             return Err(Status::invalid_argument("a snapshot of nothing"));
         };
         if !vote.is_committed() || *last.committed_leader_id() > *vote.leader_id() {
             return Err(Status::invalid_argument("a snapshot from after its sender's own term"));
         }
-        self.check_history(vote, [last])?;
+        self.check_history(sender, vote, [last])?;
         let committed = self.inner.committed_here();
         if committed.is_some_and(|committed| last > committed && last.index() <= committed.index()) {
             return Err(Status::failed_precondition("the snapshot contradicts what is committed here"));

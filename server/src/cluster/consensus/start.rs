@@ -17,8 +17,8 @@ use super::{
     log_store::{LogMeter, LogStore},
     network::Network,
     outgoing::FlushSignal,
+    own_membership::OwnMembership,
     read_index::{Confirmations, PendingReads},
-    removal::OwnMembership,
     runtime::SUPERVISOR,
     snapshot::{self, SnapshotError, SnapshotFile, Snapshots},
     state_machine::{Raft, Replicated, StateMachine},
@@ -138,7 +138,7 @@ impl Consensus {
         let flush = FlushSignal::default();
         let state_machine = StateMachine::new(state, snapshots.clone(), newest, flush.clone());
         let (applied_leader, committed_members) = (state_machine.applied_leader(), state_machine.membership());
-        let raft_config = Arc::new(raft_config(config)?);
+        let raft_config = Arc::new(raft_config(config, &peers)?);
         let node_id = config.node_id;
         let (leadership_tx, leadership) = LeadershipWatch::channel();
         let reversions = Reversions::default();
@@ -159,7 +159,7 @@ impl Consensus {
             applied_leader,
             election: election.clone(),
             peers: peers.clone(),
-            own_membership: OwnMembership::new(identity.replica_id()),
+            own_membership: OwnMembership::new(node_id, identity.replica_id()),
             committed_members: committed_members.clone(),
             absent_at: absent_at.subscribe(),
             leadership_tx,
@@ -186,6 +186,7 @@ impl Consensus {
             peers,
             log,
             reversions,
+            distrusted_leader: Mutex::default(),
             diverged: SetOnce::new(),
             identity,
             stopping,
@@ -214,7 +215,8 @@ impl Inner {
     }
 }
 
-fn raft_config(config: &Config) -> anyhow::Result<openraft::Config> {
+fn raft_config(config: &Config, peers: &Peers) -> anyhow::Result<openraft::Config> {
+    let defaults = openraft::Config::default();
     let timing = config.raft;
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = openraft::Config {
@@ -226,6 +228,9 @@ fn raft_config(config: &Config) -> anyhow::Result<openraft::Config> {
         // Snapshots are triggered by bytes of log; see `take_snapshots`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: MAX_KEPT_ENTRIES.min(config.snapshot_log_bytes / BYTES_PER_KEPT_ENTRY),
+        max_payload_entries: peers.max_entries_per_append().unwrap_or(defaults.max_payload_entries),
+        // `LeadershipMonitor` enables elections once it has checked the membership.
+        enable_elect: false,
         // A replica that cannot win an election does not disturb the others.
         enable_pre_vote: Some(true),
         // A restarted raft leader stands for election like any other replica, because its applied state has to be
@@ -234,7 +239,7 @@ fn raft_config(config: &Config) -> anyhow::Result<openraft::Config> {
         // A follower whose machine was set back gets the entries again; see `divergence`.
         allow_log_reversion: Some(true),
         broadcast_submitted_on_append: Some(true),
-        ..openraft::Config::default()
+        ..defaults
     };
     config.validate().context("raft timing")
 }

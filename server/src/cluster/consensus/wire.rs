@@ -214,6 +214,7 @@ pub(crate) fn vote_request_to(request: &VoteRequest<TypeConfig>) -> pb::VoteRequ
         vote: Some(vote_to(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_to),
         leadership_transfer: request.leadership_transfer_from.is_some(),
+        membership: None,
     }
 }
 

@@ -161,6 +161,10 @@ impl Peers {
         self.timing.lock().patience(usual)
     }
 
+    pub(crate) fn max_entries_per_append(&self) -> Option<u64> {
+        self.connector.max_entries_per_append()
+    }
+
     pub(crate) fn distance(&self) -> Distance {
         self.timing.lock().distance()
     }

@@ -132,6 +132,13 @@ pub trait Connector: Send + Sync + fmt::Debug + 'static {
     fn follow_members(&self, _members: BoxStream<'static, Vec<String>>) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }
+
+    /// Returns a lower limit for the log entries in one request, so that a simulation can interrupt replication
+    /// between any two entries.
+    #[doc(hidden)]
+    fn max_entries_per_append(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// The shared connector that [`crate::run()`] takes.

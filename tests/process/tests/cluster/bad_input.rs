@@ -432,7 +432,7 @@ async fn peer_of_another_cluster_is_not_listened_to() -> anyhow::Result<()> {
         for (what, metadata) in cases {
             let vote = tenure_proto::peer::v1::Vote { term: FORGED_TERM, node: 1, committed: false };
             let mut request =
-                tonic::Request::new(VoteRequest { vote: Some(vote), last_log_id: None, leadership_transfer: true });
+                tonic::Request::new(VoteRequest { vote: Some(vote), leadership_transfer: true, ..Default::default() });
             for (key, value) in &metadata {
                 request.metadata_mut().insert(*key, value.parse()?);
             }

@@ -11,6 +11,7 @@ mod member_tls;
 mod membership;
 mod pauses;
 mod peer_port;
+mod procedures;
 mod reflection;
 mod refused_starts;
 mod renewal_batching;

@@ -81,6 +81,8 @@ impl Election {
                         self.policy.lock().on_port_refused(rank);
                     }
                 }
+                // A triggered election ignores this switch, so it is checked here.
+                Action::Campaign if !raft.runtime_config().is_elect_enabled() => {}
                 Action::Campaign => {
                     let raft_leader = checked.current_leader;
                     tracing::info!(raft_leader, "the process of the raft leader is gone: standing for election");

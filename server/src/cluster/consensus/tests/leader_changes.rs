@@ -30,7 +30,7 @@ async fn conflict_tells_the_raft_leader_where_the_log_of_the_follower_ends() {
     let beyond = log_id(term, id, 1_000);
     let vote = Vote::new_committed(term, id);
     let probe = AppendEntriesRequest { vote, prev_log_id: Some(beyond), leader_commit: None, entries: Vec::new() };
-    let response = follower.heartbeat(wire::append_to(probe)).await.expect("a response");
+    let response = follower.heartbeat("any replica id", wire::append_to(probe)).await.expect("a response");
 
     let decoded = wire::appended_from(response.clone());
     let Ok(Err(AppendError::Conflict { hint: Some(hint), .. })) = decoded else { panic!("{decoded:?}") };
@@ -51,7 +51,8 @@ async fn only_a_transfer_from_the_current_term_overrides_the_lease_of_the_raft_l
     let is_granted = async |term, leadership_transfer| {
         let vote = Some(pb::Vote { term, node: 2, committed: false });
         let last_log_id = Some(pb::LogId { term: leading.term, node: id, index: 1_000 });
-        consensus.vote(pb::VoteRequest { vote, last_log_id, leadership_transfer }).await.expect("a response").granted
+        let request = pb::VoteRequest { vote, last_log_id, leadership_transfer, membership: None };
+        consensus.vote(request).await.expect("a response").granted
     };
     assert!(!is_granted(leading.term, true).await, "a delayed transfer from the term before");
     assert!(!is_granted(leading.term + 1, false).await, "an ordinary campaign");

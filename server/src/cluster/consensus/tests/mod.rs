@@ -6,6 +6,7 @@ mod conformance;
 mod damage;
 mod leader_changes;
 mod replication;
+mod reused_ids;
 mod steps;
 mod terms;
 

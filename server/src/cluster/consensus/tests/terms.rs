@@ -17,7 +17,10 @@ async fn forge(cluster: &mut Cluster, through: u64, to: u64, term: u64) -> Resul
     let mut client = cluster.replica(through).run().peers.dial(to, &node);
     let vote = Some(Vote { term, node: from, committed: false });
     let last_log_id = Some(LogId { term: term - 1, node: from, index: 1 << 40 });
-    client.vote(VoteRequest { vote, last_log_id, leadership_transfer: true }).await.map(tonic::Response::into_inner)
+    client
+        .vote(VoteRequest { vote, last_log_id, leadership_transfer: true, membership: None })
+        .await
+        .map(tonic::Response::into_inner)
 }
 
 #[tokio::test]

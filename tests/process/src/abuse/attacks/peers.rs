@@ -240,6 +240,7 @@ fn asked(rng: &mut Rng, known: &Known) -> Bytes {
         vote: vote(rng, known),
         last_log_id: log_id(rng, known),
         leadership_transfer: rng.below(2) == 0,
+        membership: log_id(rng, known),
     })
 }
 
