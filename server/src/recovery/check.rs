@@ -10,7 +10,7 @@ use crate::{
     cluster::consensus,
     recovery::prepare,
     replica::{applied, history},
-    storage::{backup_file::RESTORED, identity},
+    storage::{backup_file::RESTORED, disk::SystemDisk, identity},
 };
 
 /// The findings about a data directory, part by part.
@@ -127,7 +127,7 @@ pub fn data_dir(data_dir: &Path) -> Report {
     if restored.exists() {
         report.add("restored", prepare::check_backup(&restored));
     }
-    let identity = identity::inspect(data_dir);
+    let identity = identity::inspect(&SystemDisk, data_dir);
     // Without a readable identity the log is verified as strictly as that of a member.
     let member = identity.as_ref().map_or(true, |(_, member)| *member);
     report.add("identity", identity.map(|(text, _)| text));

@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
-use tenure_lease::{COUNTER_END, Frozen, LeaseTable, UnixMillis};
+use tenure_lease::{COUNTER_END, Frozen, LeaseTable, UnixMillis, bug};
 use tenure_proto::peer::v1::BackupHead;
 
 use crate::{
@@ -29,6 +29,8 @@ use crate::{
 const MAGIC: [u8; 8] = *b"TNRBACK\n";
 const FORMAT: u32 = 1;
 const DIGEST_BYTES: u64 = 32;
+/// The numbers that a millisecond of the wall clock stands for.
+const PER_MS: u64 = 1_024;
 /// The name of the backup in a data directory from which the replica founds a cluster.
 pub(crate) const RESTORED: &str = "restored.backup";
 
@@ -91,18 +93,45 @@ pub(crate) fn date(unix_ms: u64) -> String {
     time.map_or_else(|| "an invalid time".to_owned(), |time| format!("{time:.0}"))
 }
 
-/// Returns the number from which a cluster counts that is founded now, from a backup of the time `taken_ms`.
+/// Returns the number from which a cluster counts that is bootstrapped now, from a backup of the time `taken_ms`.
 ///
-/// The old cluster, and every earlier restore of the same backup, are taken to have made fewer than 1,024 changes a
-/// millisecond since then. Founding an empty cluster assumes the same (promise G2).
+/// Every counter advances by less than [`PER_MS`] in a millisecond (guarantee G2). So a counter that is not ahead of the
+/// wall clock stays behind it, and starting at the clock is safe. A counter that is ahead, because of a wrong clock, is
+/// never further ahead later, and the new one starts with the same lead.
+///
+/// That lead shrinks over time, so a newer backup would start lower than an older backup that was restored before it.
+/// Rounding up to a power of two gives both the same lead, unless it has fallen below a power of two between them.
 pub(crate) fn counter_start(revision: u64, taken_ms: u64, now_ms: u64) -> anyhow::Result<u64> {
     let wrong = |how| format!("the clock of this machine says {}, which is {how}: correct the clock", date(now_ms));
-    let passed_ms = now_ms.checked_sub(taken_ms);
-    let passed_ms =
-        passed_ms.with_context(|| wrong(format!("before the backup of {}, so tokens could repeat", date(taken_ms))))?;
-    let start = (revision + 1).saturating_add(passed_ms.saturating_mul(1_024)).max(now_ms.saturating_mul(1_024));
-    ensure!(start < COUNTER_END / 2, wrong("too far in the future for tokens".to_owned()));
-    Ok(start)
+    ensure!(now_ms >= taken_ms, wrong(format!("before the backup of {}, so tokens could repeat", date(taken_ms))));
+    let by_clock = now_ms.saturating_mul(PER_MS);
+    let lead = lead_of(revision, taken_ms);
+    let exact = by_clock.saturating_add(lead);
+    ensure!(exact < COUNTER_END / 2, wrong("too far in the future for tokens".to_owned()));
+    if lead == 0 || bug!("bug_newer_backup_starts_lower") {
+        return Ok(exact);
+    }
+    let rounded = by_clock + lead.next_power_of_two();
+    Ok(if rounded < COUNTER_END / 2 { rounded } else { exact })
+}
+
+/// Returns how far the next number of a table is ahead of the wall clock.
+fn lead_of(revision: u64, taken_ms: u64) -> u64 {
+    (revision + 1).saturating_sub(taken_ms.saturating_mul(PER_MS))
+}
+
+/// Returns a warning if the wall clock cannot order the tokens of several clusters that come from one original.
+pub(crate) fn token_warning(revision: u64, taken_ms: u64) -> Option<String> {
+    let seconds = lead_of(revision, taken_ms) / PER_MS / 1_000;
+    (seconds > 0).then(|| {
+        format!(
+            "the token counter in this state is {} ahead of the wall clock, so a clock was wrong at a bootstrap or \
+             when the state was saved. New tokens will be larger than those of the saved cluster. But if you restore \
+             or recover that cluster more than once, from different states, tokens can fall. In that case, check that \
+             the first new token is larger than the tokens that your resources have seen",
+            tenure_text::duration::age(seconds)
+        )
+    })
 }
 
 /// The backup that `tenured restore` or `tenured recover` has left in a data directory.
@@ -176,5 +205,30 @@ mod tests {
         }
         assert!(counter_start(5, taken, taken - 1).unwrap_err().to_string().contains("tokens could repeat"));
         assert!(counter_start(5, taken, u64::MAX).is_err());
+    }
+
+    #[test]
+    fn newer_backup_starts_higher_than_an_older_one_that_was_restored_before_or_both_warn() {
+        const HOUR: u64 = 3_600_000;
+        let bootstrapped = 1_800_000_000_000;
+        let mut falls = 0;
+        for hours_ahead in 0..100 {
+            let revision = (bootstrapped + hours_ahead * HOUR) * PER_MS;
+            let [older, newer] = [bootstrapped + 1_000, bootstrapped + HOUR / 2];
+            let first = counter_start(revision, older, newer + 1_000).unwrap();
+            let second = counter_start(revision, newer, newer + 2_000).unwrap();
+            falls += u32::from(second <= first);
+            assert_eq!(token_warning(revision, older).is_some(), hours_ahead > 0);
+            assert_eq!(token_warning(revision, newer).is_some(), hours_ahead > 0);
+            assert!(second > first || hours_ahead > 0);
+        }
+        assert!((1..10).contains(&falls), "only a lead that crosses a power of two lowers the tokens, not {falls}");
+    }
+
+    #[test]
+    fn lead_that_is_too_large_to_round_is_kept() {
+        let now = 1_800_000_000_000;
+        let revision = COUNTER_END / 2 - 10;
+        assert_eq!(counter_start(revision, now, now).unwrap(), revision + 1);
     }
 }

@@ -13,8 +13,10 @@ use std::{
     sync::Arc,
 };
 
+use anyhow::Context as _;
 use tokio::sync::oneshot;
 
+use crate::storage::log;
 pub use crate::storage::log::{
     Expected, Flushed, Journal, Log, LogHead, LogPosition, Mark, MarkedLog, Marks, OpenedLog, Record, SavedVote,
 };
@@ -67,7 +69,19 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// The log is damaged, or does not agree with `expected`. The message says what an operator can do.
     fn open_log(&self, dir: &Path, expected: Expected) -> anyhow::Result<OpenedLog>;
+
+    /// Passes the entries after the snapshot to `each`, until it returns `false`. No replica may be using the data
+    /// directory.
+    #[doc(hidden)]
+    fn read_log(&self, data_dir: &Path, expected: Expected, each: &mut EntryVisitor<'_>) -> anyhow::Result<()> {
+        let log = self.open_log(&data_dir.join(log::DIR), expected)?.log;
+        Ok(log.read(expected.snapshot_index.map_or(0, |index| index + 1), u64::MAX, each)?)
+    }
 }
+
+/// A function that receives log entries, and returns `false` to stop.
+#[doc(hidden)]
+pub type EntryVisitor<'a> = dyn FnMut(LogPosition, Record) -> io::Result<bool> + 'a;
 
 /// A disk as `run` takes it.
 pub type SharedDisk = Arc<dyn Disk>;
@@ -204,7 +218,16 @@ impl Disk for SystemDisk {
     }
 
     fn open_log(&self, dir: &Path, expected: Expected) -> anyhow::Result<OpenedLog> {
-        crate::storage::log::open(dir, expected)
+        log::open(dir, expected)
+    }
+
+    /// Opening a log writes to it, so this reads a copy.
+    fn read_log(&self, data_dir: &Path, expected: Expected, each: &mut EntryVisitor<'_>) -> anyhow::Result<()> {
+        log::inspect(data_dir, expected.member, expected.snapshot_index)?;
+        let copy =
+            log::copy(data_dir).context("cannot copy the log to a temporary directory; TMPDIR chooses another one")?;
+        let log = log::open(&copy.path().join(log::DIR), expected)?.log;
+        Ok(log.read(expected.snapshot_index.map_or(0, |index| index + 1), u64::MAX, each)?)
     }
 }
 

@@ -8,7 +8,7 @@
 
 use std::{
     any::Any,
-    fs::{self, File, TryLockError},
+    fs::{File, TryLockError},
     io,
     path::{Path, PathBuf},
     sync::{
@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     base::failpoint,
-    storage::disk::{Disk, SharedDisk, SystemDisk, run_blocking},
+    storage::disk::{Disk, SharedDisk, run_blocking},
 };
 
 const FORMAT: u32 = 1;
@@ -202,25 +202,25 @@ impl Identity {
 }
 
 /// Describes the identity file for people, and tells whether the replica belongs to a cluster. Changes nothing.
-pub(crate) fn inspect(data_dir: &Path) -> anyhow::Result<(String, bool)> {
-    let Some(IdentityFile { node_id, replica_id, cluster_id, .. }) = of_any_node(data_dir)? else {
+pub(crate) fn inspect(disk: &dyn Disk, data_dir: &Path) -> anyhow::Result<(String, bool)> {
+    let Some(IdentityFile { node_id, replica_id, cluster_id, .. }) = of_any_node(disk, data_dir)? else {
         return Ok(("none yet: the next start makes this a new replica".to_owned(), false));
     };
-    refuse_diverged(&SystemDisk, data_dir, &replica_id)?;
+    refuse_diverged(disk, data_dir, &replica_id)?;
     let cluster = cluster_id.as_deref().unwrap_or("(none yet)");
     Ok((format!("node {node_id}, replica {replica_id}, cluster {cluster}"), cluster_id.is_some()))
 }
 
 /// Returns the node id and the cluster id of a data directory, if it belongs to a cluster. Changes nothing.
-pub(crate) fn membership(data_dir: &Path) -> anyhow::Result<Option<(u64, String)>> {
-    Ok(of_any_node(data_dir)?.and_then(|known| Some((known.node_id, known.cluster_id?))))
+pub(crate) fn membership(disk: &dyn Disk, data_dir: &Path) -> anyhow::Result<Option<(u64, String)>> {
+    Ok(of_any_node(disk, data_dir)?.and_then(|known| Some((known.node_id, known.cluster_id?))))
 }
 
-fn of_any_node(data_dir: &Path) -> anyhow::Result<Option<IdentityFile>> {
+fn of_any_node(disk: &dyn Disk, data_dir: &Path) -> anyhow::Result<Option<IdentityFile>> {
     let path = data_dir.join(FILE);
-    let bytes = match fs::read(&path) {
+    let bytes = match content(disk, &path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            refuse_leftovers(&SystemDisk, data_dir)?;
+            refuse_leftovers(disk, data_dir)?;
             return Ok(None);
         }
         bytes => bytes.with_context(|| format!("cannot read {}", path.display()))?,

@@ -60,14 +60,14 @@ pub(crate) enum Command {
     /// Restore a backup into an empty data directory, to bootstrap a new cluster.
     ///
     /// First stop all replicas of the old cluster. Run this command for one or more members, and give the other members
-    /// empty data directories. Then start every member in `[[members]]` with `bootstrap = true`.
+    /// empty data directories. Then start every member in `[[members]]`, and run `tenure cluster init`.
     #[command(after_help = "Example:\n  tenured restore prod.backup --config /etc/tenure/tenured.toml")]
     Restore(Restore),
     /// Form a new cluster from the surviving members after a permanent loss of quorum.
     ///
     /// Stop the surviving replicas and review the output of --preview. Then run this command for each survivor, and
     /// restart them.
-    #[command(after_help = "Example:\n  tenured recover --data-dir /var/lib/tenure/data --preview")]
+    #[command(after_help = "Example:\n  tenured recover --config /etc/tenure/tenured.toml --preview")]
     Recover(Recover),
     /// Manage a private CA, and issue member, server and user certificates.
     #[command(subcommand)]
@@ -248,8 +248,12 @@ pub(crate) struct Restore {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Recover {
     /// Data directory to recover. Repeat the option for other members on this machine.
-    #[arg(long = "data-dir", value_name = "DIR", required = true, num_args = 1..)]
+    #[arg(long = "data-dir", value_name = "DIR", required_unless_present = "config", num_args = 1..)]
     pub(crate) data_dirs: Vec<PathBuf>,
+    /// Configuration file of the replica. It gives the default data directory, and its `[[members]]` list gives the
+    /// addresses of survivors that joined while this replica was down.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
     /// Show each directory's log position and what may be lost, without changing anything.
     #[arg(long)]
     pub(crate) preview: bool,

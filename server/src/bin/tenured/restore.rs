@@ -5,7 +5,7 @@ use std::{path::Path, process::ExitCode};
 use tempfile::NamedTempFile;
 use tenure_server::{
     config::Settings,
-    recovery::{self, Survivors},
+    recovery::{self, Host, Survivors},
 };
 use tenure_text::{errln, outln};
 
@@ -38,16 +38,27 @@ pub(crate) fn restore(args: Restore) -> anyhow::Result<()> {
     let data_dir = args.data_dir.or(configured).expect("the command line has one of them");
     let downloaded = recovery::download(&args.file)?;
     let local = downloaded.as_ref().map_or(args.file.as_path(), NamedTempFile::path);
-    let content = recovery::restore(local, &data_dir, args.quarantine.no_quarantine)?;
-    outln!("restored to {}: {content}\n", data_dir.display());
-    outln!("Start this replica, and the other members with empty data directories. They found a new cluster.");
+    let prepared = Host::system().restore(local, &data_dir, args.quarantine.no_quarantine)?;
+    outln!("restored to {}: {}\n", data_dir.display(), prepared.description);
+    outln!(
+        "Start this replica, and the other members with empty data directories. Then run `tenure cluster init`, unless\n\
+         they have bootstrap = true."
+    );
     explain_holds(&args.quarantine);
+    warn(prepared.token_warning);
     Ok(())
 }
 
 pub(crate) fn recover(args: &Recover) -> anyhow::Result<()> {
-    let survivors = Survivors::read(&args.data_dirs)?;
+    let config = args.config.as_deref().map(Settings::load).transpose()?.map(|settings| settings.config);
+    let mut data_dirs = args.data_dirs.clone();
+    if data_dirs.is_empty() {
+        data_dirs.extend(config.as_ref().map(|config| config.data_dir.clone()));
+    }
+    let members = config.map(|config| config.initial_members).unwrap_or_default();
+    let survivors = Survivors::read_with_members(&data_dirs, &members)?;
     outln!("{survivors}");
+    warn(survivors.token_warning());
     if args.preview {
         outln!("This is a preview: nothing was changed.");
         return Ok(());
@@ -57,8 +68,15 @@ pub(crate) fn recover(args: &Recover) -> anyhow::Result<()> {
     outln!(
         "Empty the data directories of all other members before they start again: together they would be the old cluster."
     );
+    outln!("Also delete bootstrap = true from their configuration, or they bootstrap a second cluster.");
     explain_holds(&args.quarantine);
     Ok(())
+}
+
+fn warn(warning: Option<String>) {
+    if let Some(warning) = warning {
+        errln!("tenured: warning: {warning}.");
+    }
 }
 
 fn explain_holds(quarantine: &Quarantine) {

@@ -64,9 +64,9 @@ impl Recovered {
         Ok(Self { snapshots, newest })
     }
 
-    /// Finds and verifies the newest snapshot on the machine's disk, and changes nothing there.
-    pub(crate) fn inspect(data_dir: &Path) -> anyhow::Result<Self> {
-        let snapshots = Snapshots::existing(SystemDisk::shared(), data_dir);
+    /// Finds and verifies the newest snapshot without changing the directory.
+    pub(crate) fn inspect(disk: &SharedDisk, data_dir: &Path) -> anyhow::Result<Self> {
+        let snapshots = Snapshots::existing(Arc::clone(disk), data_dir);
         Ok(Self { newest: snapshots.newest()?, snapshots })
     }
 

@@ -6,11 +6,7 @@
 
 mod survivors;
 
-use std::{
-    fs::{self, File},
-    io,
-    path::Path,
-};
+use std::{io, path::Path, sync::Arc};
 
 use anyhow::{Context as _, ensure};
 use tenure_lease::{Frozen, LeaseTable};
@@ -18,10 +14,10 @@ use tenure_proto::peer::v1::{BackupHead, Founding};
 
 pub use self::survivors::Survivors;
 use crate::{
-    base::clock::{Clock as _, SystemClock},
+    base::clock::{Clock, SystemClock},
     storage::{
         backup_file::{self, RESTORED, date},
-        disk::{Disk as _, SystemDisk},
+        disk::{Disk, SharedDisk, SystemDisk},
         identity,
     },
 };
@@ -53,61 +49,109 @@ fn describe(head: &BackupHead, table: &LeaseTable) -> String {
 /// The backup cannot be used, the clock is behind it, or the directory is in use or belongs to a cluster. The directory
 /// is as it was then.
 pub fn restore(file: &Path, data_dir: &Path, no_quarantine: bool) -> anyhow::Result<String> {
-    let (mut head, table) = backup_file::read(&SystemDisk, file)?;
-    backup_file::counter_start(table.revision(), head.wall_unix_ms, SystemClock.wall_unix_ms())?;
-    let shown = data_dir.display();
-    fs::create_dir_all(data_dir).with_context(|| format!("cannot create the data directory {shown}"))?;
-    let _lock = identity::lock(&SystemDisk, data_dir)?;
-    ensure!(
-        identity::inspect(data_dir).is_ok_and(|(_, is_member)| !is_member) && !is_prepared(data_dir),
-        "the data directory {shown} is not empty, and a restore overwrites nothing: move it away, or name another one"
-    );
-    head.founding = Some(Founding { members: Vec::new(), no_quarantine });
-    write_durably(data_dir, RESTORED, &head, &table.freeze())?;
-    Ok(describe(&head, &table))
+    Host::system().restore(file, data_dir, no_quarantine).map(|prepared| prepared.description)
+}
+
+/// The disk and the clock with which data directories are prepared: the machine's, or a simulation's.
+#[derive(Clone)]
+pub struct Host {
+    /// The disk that has the backups and the data directories.
+    pub disk: SharedDisk,
+    /// The source of the wall clock.
+    pub clock: Arc<dyn Clock>,
+}
+
+/// The result of a restore.
+pub struct Prepared {
+    /// A description of the backup.
+    pub description: String,
+    /// The reason for which tokens could fall, if there is one.
+    pub token_warning: Option<String>,
+}
+
+impl Host {
+    /// Returns this machine.
+    #[must_use]
+    pub fn system() -> Self {
+        Self { disk: SystemDisk::shared(), clock: SystemClock::shared() }
+    }
+
+    /// Does the work of [`restore`].
+    ///
+    /// # Errors
+    /// The same as those of [`restore`].
+    pub fn restore(&self, file: &Path, data_dir: &Path, no_quarantine: bool) -> anyhow::Result<Prepared> {
+        let disk = &*self.disk;
+        let (mut head, table) = backup_file::read(disk, file)?;
+        backup_file::counter_start(table.revision(), head.wall_unix_ms, self.clock.wall_unix_ms())?;
+        let shown = data_dir.display();
+        disk.create_dir_all(data_dir).with_context(|| format!("cannot create the data directory {shown}"))?;
+        let _lock = identity::lock(disk, data_dir)?;
+        ensure!(
+            identity::inspect(disk, data_dir).is_ok_and(|(_, is_member)| !is_member) && !is_prepared(disk, data_dir),
+            "the data directory {shown} is not empty, and a restore overwrites nothing: move it away, or name another one"
+        );
+        head.founding = Some(Founding { members: Vec::new(), no_quarantine });
+        self.write_backup(data_dir, RESTORED, &head, &table.freeze())?;
+        Ok(Prepared {
+            description: describe(&head, &table),
+            token_warning: backup_file::token_warning(table.revision(), head.wall_unix_ms),
+        })
+    }
+
+    /// Writes a backup that has its name only when all of it is on disk. Nobody else may write to the directory.
+    ///
+    /// # Errors
+    /// The disk has failed.
+    pub fn write_backup(&self, dir: &Path, name: &str, head: &BackupHead, table: &Frozen) -> anyhow::Result<()> {
+        let disk = &*self.disk;
+        let unfinished = dir.join("backup.tmp");
+        let write = || -> io::Result<()> {
+            let mut file = disk.create(&unfinished)?;
+            backup_file::write(&mut file, head, table)?;
+            file.sync_all()?;
+            disk.rename(&unfinished, &dir.join(name))?;
+            // The directory may be new. If its parent cannot be opened, this process did not create it.
+            drop(disk.sync_dir(&dir.join("..")));
+            disk.sync_dir(dir)
+        };
+        // A part of a backup is useless, and a full disk needs the space.
+        let written = write().inspect_err(|_| drop(disk.remove(&unfinished)));
+        written.with_context(|| format!("cannot write to {}", dir.display()))
+    }
+}
+
+fn exists(disk: &dyn Disk, path: &Path) -> bool {
+    disk.size(path).is_ok()
 }
 
 /// Tells whether a restore or a recovery has prepared the directory, and no replica has founded a cluster from it yet.
-fn is_prepared(data_dir: &Path) -> bool {
-    data_dir.join(PENDING).exists()
-        || (data_dir.join(RESTORED).exists() && matches!(identity::membership(data_dir), Ok(None)))
-}
-
-/// Writes a backup that has its name only when all of it is on disk.
-fn write_durably(data_dir: &Path, name: &str, head: &BackupHead, table: &Frozen) -> anyhow::Result<()> {
-    let write = || -> io::Result<()> {
-        let mut file = tempfile::NamedTempFile::new_in(data_dir)?;
-        backup_file::write(&mut file, head, table)?;
-        file.as_file().sync_all()?;
-        file.persist(data_dir.join(name))?;
-        // The directory may be new. If its parent cannot be opened, this process did not create it.
-        drop(SystemDisk.sync_dir(&data_dir.join("..")));
-        File::open(data_dir)?.sync_all()
-    };
-    write().with_context(|| format!("cannot write to {}", data_dir.display()))
+fn is_prepared(disk: &dyn Disk, data_dir: &Path) -> bool {
+    exists(disk, &data_dir.join(PENDING))
+        || (exists(disk, &data_dir.join(RESTORED)) && matches!(identity::membership(disk, data_dir), Ok(None)))
 }
 
 /// Moves the data of the old cluster into a folder of its own, and gives the pending backup its name. After a crash, it
 /// can be called again. The caller has locked the directory.
-fn set_old_data_aside(data_dir: &Path, cluster_id: &str) -> io::Result<()> {
+fn set_old_data_aside(disk: &dyn Disk, data_dir: &Path, cluster_id: &str) -> io::Result<()> {
     let aside = data_dir.join(format!("before-recovery-{cluster_id}"));
-    fs::create_dir_all(&aside)?;
-    for part in OLD_PARTS.iter().filter(|part| data_dir.join(part).exists()) {
-        fs::rename(data_dir.join(part), aside.join(part))?;
+    disk.create_dir_all(&aside)?;
+    for part in OLD_PARTS.iter().filter(|part| exists(disk, &data_dir.join(part))) {
+        disk.rename(&data_dir.join(part), &aside.join(part))?;
     }
-    SystemDisk.sync_dir(&aside)?;
-    SystemDisk.sync_dir(data_dir)?;
-    fs::rename(data_dir.join(PENDING), data_dir.join(RESTORED))?;
-    SystemDisk.sync_dir(data_dir)
+    disk.sync_dir(&aside)?;
+    disk.sync_dir(data_dir)?;
+    disk.rename(&data_dir.join(PENDING), &data_dir.join(RESTORED))?;
+    disk.sync_dir(data_dir)
 }
 
 /// Completes a recovery that was interrupted, if there is one. Blocks the thread.
-pub(crate) fn complete_interrupted(data_dir: &Path) -> anyhow::Result<()> {
+pub(crate) fn complete_interrupted(disk: &dyn Disk, data_dir: &Path) -> anyhow::Result<()> {
     let pending = data_dir.join(PENDING);
-    if !pending.exists() {
+    if !exists(disk, &pending) {
         return Ok(());
     }
-    let _lock = identity::lock(&SystemDisk, data_dir)?;
-    let (head, _) = backup_file::read(&SystemDisk, &pending)?;
-    set_old_data_aside(data_dir, &head.cluster_id).context("cannot complete the interrupted `tenured recover`")
+    let _lock = identity::lock(disk, data_dir)?;
+    let (head, _) = backup_file::read(disk, &pending)?;
+    set_old_data_aside(disk, data_dir, &head.cluster_id).context("cannot complete the interrupted `tenured recover`")
 }

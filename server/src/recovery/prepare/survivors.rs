@@ -14,14 +14,17 @@ use tenure_lease::RaftLeaderId;
 use tenure_names::{LOOKUP_TIMEOUT, Names, Patience};
 use tenure_proto::peer::v1::{Founding, MemberNode};
 
-use super::{PENDING, is_prepared, set_old_data_aside, write_durably};
+use super::{Host, PENDING, is_prepared, set_old_data_aside};
 use crate::{
-    base::clock::{Clock as _, SystemClock},
     cluster::consensus::{self, Member, Recovered, Replicated},
     ports::net::{block_on, hints},
     recovery::backup::Backup,
     replica::applied::{self, AppliedState},
-    storage::{backup_file::date, disk::SystemDisk, identity, wire::entry::decode_entry},
+    storage::{
+        backup_file::{self, date},
+        identity,
+        wire::entry::decode_entry,
+    },
 };
 
 /// The time in which a member that runs accepts a connection.
@@ -29,6 +32,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The data directories of one cluster, read and locked. Its `Display` is the preview of a recovery.
 pub struct Survivors {
+    host: Host,
+    /// The node ids and peer addresses of `[[members]]`, which may be newer than those in the logs.
+    configured: BTreeMap<u64, String>,
     /// The directories, the one with the newest log first. There is at least one.
     directories: Vec<Directory>,
     /// The other voters at whose peer addresses something accepts connections.
@@ -42,6 +48,7 @@ struct Directory {
     path: PathBuf,
     node_id: u64,
     state: Backup,
+    revision: u64,
     /// The wall clock in the last entry. `None`: no entry follows the snapshot.
     last_write_ms: Option<u64>,
     members: BTreeMap<u64, Member>,
@@ -49,22 +56,24 @@ struct Directory {
 }
 
 impl Directory {
-    fn read(path: &Path) -> anyhow::Result<Self> {
-        ensure!(!is_prepared(path), "it is prepared already: start its replica");
-        let (node_id, cluster_id) = identity::membership(path)?.context("it has no data of a cluster")?;
-        let lock = identity::lock(&SystemDisk, path)?;
-        let recovered = Recovered::inspect(path)?;
+    fn read(host: &Host, path: &Path) -> anyhow::Result<Self> {
+        let disk = &*host.disk;
+        ensure!(!is_prepared(disk, path), "it is prepared already: start its replica");
+        let (node_id, cluster_id) = identity::membership(disk, path)?.context("it has no data of a cluster")?;
+        let lock = identity::lock(disk, path)?;
+        let recovered = Recovered::inspect(&host.disk, path)?;
         let (table, progress) = applied::restore(&recovered)?;
         let (state, mut last_write_ms) = (AppliedState::new(table, progress, Vec::new(), None), None);
-        let members = consensus::replay(path, &recovered, |at, bytes| {
+        let members = consensus::replay(disk, path, &recovered, |at, bytes| {
             let entry = bytes.map(|bytes| decode_entry(bytes)).transpose().map_err(io::Error::other)?;
             last_write_ms = entry.as_ref().map(|(entry, _)| entry.wall.0).or(last_write_ms);
             // The bytes are applied as a replica applies them, with the rules of their format.
             Replicated::apply(&*state, at.index, RaftLeaderId { term: at.term, node: at.node }, bytes).map(drop)
         })?;
-        let written_ms = last_write_ms.unwrap_or(u64::MAX).min(SystemClock.wall_unix_ms());
+        let written_ms = last_write_ms.unwrap_or(u64::MAX).min(host.clock.wall_unix_ms());
+        let revision = state.progress().revision;
         let state = Backup::take(&state, &cluster_id, written_ms).context("its replica never received any state")?;
-        Ok(Self { path: path.to_owned(), node_id, state, last_write_ms, members, _lock: lock })
+        Ok(Self { path: path.to_owned(), node_id, state, revision, last_write_ms, members, _lock: lock })
     }
 
     /// Returns the term, the raft leader and the index of the last entry. Of two logs, the newer has the larger ones.
@@ -79,27 +88,77 @@ impl Survivors {
     /// # Errors
     /// A directory is in use or damaged, or they are not those of different members of one cluster.
     pub fn read(data_dirs: &[PathBuf]) -> anyhow::Result<Self> {
-        let read = |path: &PathBuf| Directory::read(path).with_context(|| format!("cannot recover {}", path.display()));
-        let mut directories = data_dirs.iter().map(read).collect::<anyhow::Result<Vec<_>>>()?;
-        directories.sort_by_key(|directory| std::cmp::Reverse(directory.end()));
-        let clusters: BTreeSet<_> = directories.iter().map(|directory| &directory.state.head.cluster_id).collect();
-        ensure!(clusters.len() == 1, "the directories must be of one cluster, but they are of {clusters:?}");
-        let mut this = Self { directories, answering: Vec::new(), not_asked: Vec::new() };
-        let given = this.given();
-        ensure!(given.len() == data_dirs.len(), "two of the directories are copies of one member: name only one");
-        let others = this.voters().filter(|(id, _)| !given.contains(id));
+        Self::read_with_members(data_dirs, &[])
+    }
+
+    /// Does the same as [`Self::read`], and also knows the node ids and peer addresses of `[[members]]`.
+    ///
+    /// # Errors
+    /// The same as those of [`Self::read`].
+    #[doc(hidden)]
+    pub fn read_with_members(data_dirs: &[PathBuf], configured: &[(u64, String)]) -> anyhow::Result<Self> {
+        let mut this = Self::open(Host::system(), data_dirs, configured)?;
         let names = &Names::default();
         for directory in &this.directories {
             hints::load(&directory.path, names);
         }
-        let asked = others.map(|(id, voter)| async move { (*id, answers(names, &voter.node.peer_address).await) });
-        for (id, answer) in block_on(join_all(asked))? {
-            match answer {
-                Ok(answers) => this.answering.extend(answers.then_some(id)),
-                Err(error) => this.not_asked.push((id, error)),
-            }
+        let calls = this.other_voters().into_iter().map(async |(id, address)| (id, answers(names, &address).await));
+        for (id, response) in block_on(join_all(calls))? {
+            this.record_response(id, response);
         }
         Ok(this)
+    }
+
+    /// Reads the data directories without using the network. The caller tries each of [`Self::other_voters`].
+    ///
+    /// # Errors
+    /// The same as those of [`Self::read`].
+    #[doc(hidden)]
+    pub fn open(host: Host, data_dirs: &[PathBuf], configured: &[(u64, String)]) -> anyhow::Result<Self> {
+        let read =
+            |path: &PathBuf| Directory::read(&host, path).with_context(|| format!("cannot recover {}", path.display()));
+        let mut directories = data_dirs.iter().map(read).collect::<anyhow::Result<Vec<_>>>()?;
+        directories.sort_by_key(|directory| std::cmp::Reverse(directory.end()));
+        let clusters: BTreeSet<_> = directories.iter().map(|directory| &directory.state.head.cluster_id).collect();
+        ensure!(clusters.len() == 1, "the directories must be of one cluster, but they are of {clusters:?}");
+        let configured = configured.iter().cloned().collect();
+        let this = Self { host, configured, directories, answering: Vec::new(), not_asked: Vec::new() };
+        ensure!(
+            this.given().len() == data_dirs.len(),
+            "two of the directories are copies of one member: name only one"
+        );
+        Ok(this)
+    }
+
+    /// Returns every known peer address of the voters whose directories were not read.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn other_voters(&self) -> BTreeSet<(u64, String)> {
+        let given = self.given();
+        let mut addresses = BTreeSet::new();
+        for (id, voter) in self.voters().filter(|(id, _)| !given.contains(id)) {
+            addresses.insert((*id, voter.node.peer_address.clone()));
+            addresses.extend(self.configured.get(id).map(|address| (*id, address.clone())));
+        }
+        addresses
+    }
+
+    /// Records whether a voter has accepted a connection. An error means that its address could not be looked up.
+    #[doc(hidden)]
+    pub fn record_response(&mut self, id: u64, response: io::Result<bool>) {
+        match response {
+            Ok(true) if !self.answering.contains(&id) => self.answering.push(id),
+            Ok(_) => {}
+            Err(error) => self.not_asked.push((id, error)),
+        }
+    }
+
+    /// Returns the reason for which tokens could fall, if there is one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn token_warning(&self) -> Option<String> {
+        let newest = &self.directories[0];
+        backup_file::token_warning(newest.revision, newest.state.head.wall_unix_ms)
     }
 
     fn given(&self) -> BTreeSet<u64> {
@@ -140,16 +199,22 @@ impl Survivors {
         let ids = if survivors.is_empty() { given.clone() } else { survivors.iter().copied().collect() };
         ensure!(ids.is_superset(&given), "nothing was changed: --survivors must include the nodes {given:?}");
         let member = |id: &u64| {
-            let known =
-                newest.members.get(id).with_context(|| format!("nothing was changed: node {id} is no member"))?;
-            Ok(MemberNode { id: *id, peer_address: known.node.peer_address.clone(), ..MemberNode::default() })
+            // A survivor that was down may have missed the addition of another one.
+            let logged = newest.members.get(id).map(|member| &member.node.peer_address);
+            let address = logged.or_else(|| self.configured.get(id)).with_context(|| {
+                format!(
+                    "nothing was changed: node {id} is no member in this log. If it was added while this replica was \
+                     down, list it in [[members]], and pass that file with --config"
+                )
+            })?;
+            Ok(MemberNode { id: *id, peer_address: address.clone(), ..MemberNode::default() })
         };
         let mut head = newest.state.head.clone();
         head.founding =
             Some(Founding { members: ids.iter().map(member).collect::<anyhow::Result<_>>()?, no_quarantine });
         for Directory { path, .. } in &self.directories {
-            write_durably(path, PENDING, &head, &newest.state.table)?;
-            set_old_data_aside(path, &head.cluster_id).with_context(|| {
+            self.host.write_backup(path, PENDING, &head, &newest.state.table)?;
+            set_old_data_aside(&*self.host.disk, path, &head.cluster_id).with_context(|| {
                 format!("cannot move the old data in {}; the next start tries again", path.display())
             })?;
         }

@@ -39,7 +39,7 @@ impl OpenedDataDir {
             (config.data_dir.clone(), config.node_id, config.history, config.snapshot_log_bytes);
         let its_disk = Arc::clone(disk);
         let opening = run_blocking(&**disk, move || {
-            prepare::complete_interrupted(&data_dir)?;
+            prepare::complete_interrupted(&*its_disk, &data_dir)?;
             let identity = Identity::open(Arc::clone(&its_disk), &data_dir, node_id, fresh_replica_id)?;
             let recovered = Recovered::open(&its_disk, &data_dir)?;
             let (table, progress) = applied::restore(&recovered)?;

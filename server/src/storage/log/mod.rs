@@ -13,7 +13,7 @@ mod system;
 mod tests;
 mod walk;
 
-use std::{io, path::Path};
+use std::{fs, io, path::Path};
 
 pub use marked::{Journal, Mark, MarkedLog, Marks};
 pub use record::Record;
@@ -130,4 +130,20 @@ pub(crate) fn inspect(
     snapshot_index: Option<u64>,
 ) -> Result<check::LogSummary, check::LogError> {
     check::inspect(&data_dir.join(DIR), Expected { member, snapshot_index, ..Expected::default() })
+}
+
+/// Copies the log of a data directory and its sync mark to a temporary directory.
+pub(crate) fn copy(data_dir: &Path) -> io::Result<tempfile::TempDir> {
+    let copy = tempfile::tempdir()?;
+    let from = data_dir.join(DIR);
+    let to = copy.path().join(DIR);
+    fs::create_dir(&to)?;
+    for file in fs::read_dir(&from)? {
+        let file = file?;
+        fs::copy(file.path(), to.join(file.file_name()))?;
+    }
+    if mark::path(&from).exists() {
+        fs::copy(mark::path(&from), mark::path(&to))?;
+    }
+    Ok(copy)
 }

@@ -81,14 +81,12 @@ impl Record {
         self.body.len()
     }
 
-    /// Returns the voter sets, if the record is a membership. The simulation counts its quorums by them.
-    #[cfg(tenure_bugs)]
+    /// Returns the membership, if the record is one. The simulation counts its quorums by it.
     #[doc(hidden)]
     #[must_use]
-    pub fn voter_sets(&self) -> Option<Vec<Vec<u64>>> {
+    pub fn membership(&self) -> Option<tenure_proto::peer::v1::Membership> {
         let body = (self.kind == RecordKind::Membership).then_some(&self.body[..])?;
-        let membership: tenure_proto::peer::v1::Membership = prost::Message::decode(body).ok()?;
-        Some(membership.configs.into_iter().map(|set| set.ids).collect())
+        prost::Message::decode(body).ok()
     }
 
     pub(crate) fn new(kind: RecordKind, body: Bytes) -> Self {

@@ -208,7 +208,8 @@ async fn damaged_snapshot_refuses_to_start() {
 #[tokio::test]
 async fn snapshot_with_a_newer_table_is_not_called_damaged() {
     let mut cluster = stopped(64 << 10, 400).await;
-    let recovered = Recovered::inspect(&cluster.replica(1).path()).expect("it is whole");
+    let recovered = Recovered::inspect(&crate::storage::disk::SystemDisk::shared(), &cluster.replica(1).path())
+        .expect("it is whole");
     let why = |error| recovered.newest().expect("a snapshot").unreadable(error).to_string();
     let newer = why(RestoreError::Version(7, 6));
     assert!(newer.contains("the newer tenured") && !newer.contains("damaged") && !newer.contains("Remove"), "{newer}");
