@@ -18,6 +18,9 @@ pub(crate) enum Cluster {
     /// Show each member's health, with the cause and start of any problem; exit with 1 if any is unhealthy
     #[command(after_help = "Example:\n  tenure cluster health")]
     Health,
+    /// Bootstrap a new cluster from empty or restored replicas; run it once, after starting all of them
+    #[command(after_help = "Example:\n  tenure cluster init --endpoints tenure-1:7400")]
+    Init,
     /// Transfer Raft leadership to another voter
     #[command(after_help = "Example:\n  tenure cluster transfer-leader 2")]
     TransferLeader {

@@ -12,8 +12,8 @@ use serde::Serialize;
 use tenure_client::{
     Client,
     v1::{
-        AddMemberRequest, Member, RemoveMemberRequest, StatusRequest, StatusResponse, TransferLeaderRequest,
-        member::Role,
+        AddMemberRequest, InitRequest, Member, RemoveMemberRequest, StatusRequest, StatusResponse,
+        TransferLeaderRequest, member::Role,
     },
 };
 
@@ -119,6 +119,7 @@ pub(crate) async fn run(client: &Client, printer: Printer, command: Cluster) -> 
             table_only,
         ),
         Cluster::Health => health::health(client, printer).await,
+        Cluster::Init => init(client, printer).await,
         Cluster::Upgrade { finish: true, .. } => settings::finish_upgrade(client, printer).await,
         Cluster::Upgrade { .. } => health::upgrade(client, printer).await,
         Cluster::Backup { file, stale } => backup::backup(client, printer, &file, stale).await,
@@ -153,6 +154,24 @@ pub(crate) async fn run(client: &Client, printer: Printer, command: Cluster) -> 
             Ok(())
         }
     }
+}
+
+async fn init(client: &Client, printer: Printer) -> Result<(), Failed> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Bootstrapped {
+        cluster_id: String,
+        created: bool,
+        members: Vec<MemberView>,
+    }
+    let response = client.raw().init(InitRequest {}).await?;
+    let cluster_id = response.header.unwrap_or_default().cluster_id;
+    if printer.is_document() {
+        let members = response.members.iter().map(MemberView::from).collect();
+        return printer.document(&Bootstrapped { cluster_id, created: response.created, members });
+    }
+    let outcome = if response.created { "bootstrapped" } else { "already exists: nothing was changed" };
+    changed(printer, &response.members, &format!("cluster {} {outcome}", shown(&cluster_id)))
 }
 
 /// Returns a warning if the cluster does not survive the failure of a voter any more.

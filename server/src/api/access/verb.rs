@@ -126,9 +126,12 @@ pub(super) fn entry(path: &str) -> Entry {
             | Method::LeaseHistory,
         ) => Entry::ByMessage,
         Some(Method::ClusterStatus) => Entry::Needs(Verb::Status),
-        Some(Method::ClusterAddMember | Method::ClusterRemoveMember | Method::ClusterTransferLeader) => {
-            Entry::Needs(Verb::Members)
-        }
+        Some(
+            Method::ClusterInit
+            | Method::ClusterAddMember
+            | Method::ClusterRemoveMember
+            | Method::ClusterTransferLeader,
+        ) => Entry::Needs(Verb::Members),
         Some(Method::ClusterBackup) => Entry::Needs(Verb::Backup),
         Some(Method::ClusterSetLimits | Method::ClusterSetLogLevel) => Entry::Needs(Verb::Configure),
         Some(Method::AccessWhoAmI | Method::AccessCheckAccess) => Entry::Authenticated,

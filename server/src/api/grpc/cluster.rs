@@ -93,6 +93,7 @@ fn health(id: u64, reported: Option<&MemberProgress>, survey: &Survey, change: O
         version: answer.version,
         supported_version: answer.supported,
         needed_version: answer.needed,
+        would_bootstrap: answer.would_bootstrap,
         ..health
     }
 }
@@ -214,6 +215,15 @@ impl ClusterService for Cluster {
             }
         }
         Ok(Response::new(answer))
+    }
+
+    async fn init(&self, request: Request<v1::InitRequest>) -> Result<Response<v1::InitResponse>, Status> {
+        let created = self.0.parts.members.init(call_timeout(request.metadata())).await;
+        let created = created.map_err(|error| status::membership(&error))?;
+        if created {
+            permissions_of(&request).record_change(&of_cluster(Verb::Members), "CLUSTER_BOOTSTRAPPED", |_| {});
+        }
+        Ok(Response::new(v1::InitResponse { header: self.0.header(), members: self.members(None).await.0, created }))
     }
 
     async fn add_member(

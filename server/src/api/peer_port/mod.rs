@@ -399,6 +399,8 @@ impl peer_service_server::PeerService for PeerService {
             restored: self.own.restored.clone(),
             is_unconfirmed: self.consensus.is_unconfirmed(),
             process_id: self.members.as_ref().map_or(0, Members::process_id),
+            would_bootstrap: self.members.as_ref().is_some_and(Members::would_bootstrap),
+            is_init_requested: self.members.as_ref().is_some_and(Members::is_init_requested),
         }))
     }
 }

@@ -1,7 +1,7 @@
 //! The members of the cluster: founding, adding, promoting, removing, replacing.
 //!
 //! Every replica takes such a change and brings it to the raft leader, which alone can make it (`changes.rs`).
-//! `founding.rs` begins a cluster. `own_membership.rs` and `addresses.rs` keep what the cluster and this replica know of
+//! `founding.rs` bootstraps a cluster, as `roll_call.rs` decides and `init.rs` requests. `own_membership.rs` and `addresses.rs` keep what the cluster and this replica know of
 //! each other true. `vitals.rs` gathers facts about the members, `health.rs` and `progress.rs` judge them, and
 //! `autopilot.rs` and `desertion.rs` act on that. `under_way.rs` finishes what was interrupted, and `survey.rs` tells
 //! their versions.
@@ -14,8 +14,10 @@ mod error;
 mod first_release;
 mod founding;
 mod health;
+mod init;
 mod own_membership;
 mod progress;
+mod roll_call;
 mod survey;
 mod under_way;
 mod vitals;
@@ -28,7 +30,7 @@ use tenure_proto::peer::v1::{
     change_members_request::Change,
 };
 
-pub(crate) use self::{error::MembershipError, first_release::answer_for, founding::found_or_join, survey::Survey};
+pub(crate) use self::{error::MembershipError, first_release::answer_for, survey::Survey};
 use crate::{
     base::{
         backoff::{Backoff, RETRY_DELAY},
@@ -72,6 +74,9 @@ pub(crate) struct Members {
     vitals: Arc<Mutex<vitals::VitalsRecord>>,
     /// The node ids and peer addresses of `[[members]]`.
     configured: Arc<[(u64, String)]>,
+    /// True if the configuration has `bootstrap = true`.
+    would_bootstrap: bool,
+    init: Arc<init::InitState>,
     snapshot_log_bytes: u64,
     stays_learner: bool,
     client_ports: Arc<[Arc<Port>]>,
@@ -115,6 +120,8 @@ impl Members {
             health: Arc::default(),
             vitals: Arc::default(),
             configured: config.initial_members.clone().into(),
+            would_bootstrap: config.bootstrap,
+            init: Arc::default(),
             snapshot_log_bytes: config.snapshot_log_bytes,
             stays_learner: false,
             client_ports: Arc::default(),
@@ -134,6 +141,10 @@ impl Members {
 
     pub(crate) fn process_id(&self) -> u64 {
         self.process_id
+    }
+
+    pub(crate) fn would_bootstrap(&self) -> bool {
+        self.would_bootstrap
     }
 
     /// Returns what makes no member unhealthy, but would cost leases after the next failure.

@@ -33,6 +33,8 @@ pub(crate) struct Answer {
     pub(crate) supported: u32,
     /// The cluster version that its log needs.
     pub(crate) needed: u32,
+    /// True if it was started with `bootstrap = true`.
+    pub(crate) would_bootstrap: bool,
 }
 
 /// Returns the newest cluster version that a replica supports. The first release does not say it.
@@ -47,7 +49,7 @@ async fn ask(peers: &Peers, id: u64, node: &Node) -> Result<Answer, &'static str
         return Err("runs with another data directory than the cluster knows");
     }
     let (supported, needed) = (supported_by(&hello), hello.needed_version.max(FIRST_VERSION));
-    Ok(Answer { round_trip, version: hello.version, supported, needed })
+    Ok(Answer { round_trip, version: hello.version, supported, needed, would_bootstrap: hello.would_bootstrap })
 }
 
 impl Survey {

@@ -46,7 +46,7 @@ use crate::{
     },
     cluster::{
         consensus::{Consensus, ProposeError},
-        members::{self, Members},
+        members::Members,
         peer::Peers,
         readiness::Readiness,
         shedding::Shedding,
@@ -435,9 +435,8 @@ impl Replica {
 
     /// Founds or joins the cluster, catches up, and is then ready whenever it can serve. Returns only errors.
     async fn take_part(&self, fresh_cluster_id: uuid::Uuid) -> anyhow::Result<()> {
-        let Self { config, identity, consensus, peers, stopping, .. } = self;
-        members::found_or_join(config, identity, consensus, peers, self.restored.as_ref(), fresh_cluster_id, stopping)
-            .await?;
+        let Self { config, consensus, .. } = self;
+        self.members.found_or_join(self.restored.as_ref(), fresh_cluster_id, &self.stopping).await?;
         consensus.log_committed().await.context("recovering")?;
         tracing::info!(node = config.node_id, "recovered");
         if let Some(restored) = &self.restored {

@@ -6,6 +6,7 @@ mod durability;
 mod failover;
 mod front_proxy;
 mod heartbeat_fleet;
+mod init;
 mod kube_ports;
 mod member_tls;
 mod membership;

@@ -7,20 +7,22 @@ use rustix::process::Signal;
 use tenure_tests::{
     Cluster, History, Settings, Tool, api,
     clock::Rng,
+    faketime::{Faketime, Jumps},
     installed, ports, v1,
     wait::eventually,
     workload::{Ending, Holder, Plan},
 };
 use tokio::process::Command;
 
-use crate::operator::{cluster_id, configure, logged, metric, says, tenure, tenured};
+use crate::operator::{cluster_id, configure, granted, logged, metric, says, tenure, tenured};
 
 /// Kills the cluster, deletes its data, and starts it again from a backup that these replicas get.
 pub(crate) async fn restore(cluster: &mut Cluster, file_and_flags: &str, to: &[u64]) -> anyhow::Result<()> {
     cluster.kill_all()?;
     cluster.replicas.iter().try_for_each(|replica| replica.wipe())?;
     for id in to {
-        tenured(cluster, &format!("restore {file_and_flags} --config node-{id}.toml"), 0).await?;
+        let restored = tenured(cluster, &format!("restore {file_and_flags} --config node-{id}.toml"), 0).await?;
+        ensure!(!restored.err.contains("warning"), "{restored:?}");
     }
     cluster.start_all().await
 }
@@ -93,6 +95,37 @@ async fn each_restore_of_one_backup_has_larger_tokens_a_new_id_and_tells_every_o
         ensure!(!ids.contains(&id) && tokens.is_sorted_by(|one, next| one < next), "{id} after {ids:?}, {tokens:?}");
         ids.push(id);
     }
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn newer_backup_restored_after_an_older_one_has_larger_tokens_despite_a_wrong_clock() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare("restore-ahead", Settings::one())?;
+    let clock = Faketime::new(cluster.dir(), "ahead")?;
+    clock.jump(86_400)?;
+    cluster.replicas[0].env = clock.env(Jumps::Wall);
+    cluster.start_all().await?;
+    granted(&cluster.replicas[0], "first", "me").await?;
+    // The backups are an hour apart, and the clock is correct for the newer one and for both restores.
+    clock.jump(-3_600)?;
+    tenure(&cluster, "cluster backup older", 0).await?;
+    clock.jump(0)?;
+    tenure(&cluster, "cluster backup newer", 0).await?;
+
+    let members = [(1, cluster.replicas[0].peer_addr())];
+    cluster.configure(&cluster.replicas[0], &members, false)?;
+    let mut tokens = Vec::new();
+    for file in ["older", "newer"] {
+        cluster.kill_all()?;
+        cluster.replicas[0].wipe()?;
+        let restored = tenured(&cluster, &format!("restore {file} --config node-1.toml"), 0).await?;
+        ensure!(restored.err.contains("warning: the token counter"), "{restored:?}");
+        cluster.replicas[0].spawn()?;
+        eventually(async || tenure(&cluster, "cluster init", 0).await).await?;
+        tokens.push(granted(&cluster.replicas[0], "db", "me").await?.token);
+        ensure!(cluster.api().get("default", "first").await?.holder == "tenure.dev/quarantine");
+    }
+    ensure!(tokens[0] < tokens[1], "{tokens:?}");
     cluster.passed()
 }
 

@@ -3,9 +3,9 @@
 use std::fs;
 
 use anyhow::ensure;
-use tenure_tests::{Cluster, Settings, api};
+use tenure_tests::{Cluster, Settings, api, wait::eventually};
 
-use crate::operator::{cluster_id, run, says, tenure, tenured};
+use crate::operator::{cluster_id, granted, run, says, tenure, tenured};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_of_three_becomes_a_new_cluster_that_the_dead_cannot_rejoin() -> anyhow::Result<()> {
@@ -81,5 +81,35 @@ async fn two_of_five_become_one_cluster_with_the_newer_of_their_states() -> anyh
         let found = survivor.api.get("default", "late").await?;
         ensure!(found.uid == late.uid && found.token > late.token && survivor.api.status().await?.members.len() == 2);
     }
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn survivor_that_missed_an_addition_and_a_move_is_recovered_with_the_others() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start("recover-stale", Settings { replicas: 5, ..Settings::calm() }).await?;
+    cluster.settled().await?;
+    cluster.replica(4)?.kill()?;
+    cluster.replica(5)?.kill()?;
+    cluster.move_away(5)?;
+    cluster.replica(5)?.spawn()?;
+    let moved = cluster.replica(5)?.peer_addr();
+    eventually(async || says(&tenure(&cluster, "cluster status", 0).await?, &format!(" {moved}\n"))).await?;
+    cluster.add_replica(6)?.spawn()?;
+    let add = format!("cluster add-member 6 {}", cluster.replica(6)?.peer_addr());
+    eventually(async || tenure(&cluster, &add, 0).await).await?;
+    let late = granted(&cluster.replicas[5], "late", "old").await?;
+    cluster.settled().await?;
+    cluster.kill_all()?;
+
+    says(&tenured(&cluster, "recover --config node-4.toml --survivors 4,5,6", 1).await?, "list it in [[members]]")?;
+    let survivors: Vec<_> = cluster.replicas[3..].iter().map(|replica| (replica.id, replica.peer_addr())).collect();
+    for replica in &cluster.replicas[3..] {
+        cluster.configure(replica, &survivors, false)?;
+        tenured(&cluster, &format!("recover --config {} --survivors 4,5,6", replica.config.display()), 0).await?;
+    }
+    cluster.replicas[3..].iter_mut().try_for_each(|replica| replica.spawn())?;
+    cluster.replica(4)?.ready().await?;
+    let found = cluster.replica(4)?.api.get("default", "late").await?;
+    ensure!(found.holder == "tenure.dev/quarantine" && found.token > late.token, "{found:?}");
     cluster.passed()
 }

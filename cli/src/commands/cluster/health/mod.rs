@@ -68,6 +68,21 @@ impl Report {
         ))
     }
 
+    /// Returns a note on the members that would bootstrap a second cluster, if there are any.
+    fn bootstrap_note(&self) -> Option<String> {
+        let members = self.members.iter().filter(|(_, health)| health.would_bootstrap);
+        let ids: Vec<String> = members.map(|(member, _)| member.node_id.to_string()).collect();
+        let nodes = match ids.as_slice() {
+            [] => return None,
+            [id] => format!("node {id} has"),
+            _ => format!("nodes {} have", ids.join(", ")),
+        };
+        Some(format!(
+            "Note: {nodes} bootstrap = true, and would bootstrap a second cluster if the data directories were empty. \
+             In production, remove that setting.\n"
+        ))
+    }
+
     /// Prints a document or the text, and fails with the exit code for "no" if there is a problem.
     fn answer(&self, printer: Printer, text: &str, problem: Option<String>) -> Result<(), Failed> {
         if printer.is_document() {
@@ -97,6 +112,7 @@ fn member_document((member, health): &(Member, MemberHealth)) -> Value {
         "version": health.version,
         "supportedVersion": health.supported_version,
         "neededVersion": health.needed_version,
+        "wouldBootstrap": health.would_bootstrap,
     })
 }
 
@@ -123,7 +139,8 @@ pub(super) async fn health(client: &Client, printer: Printer) -> Result<(), Fail
         Some(voters) => format!("The cluster survives the failure of {voters} of its healthy voters."),
     };
     let warnings: String = report.status.warnings.iter().map(|it| format!("Warning: {}.\n", shown(it))).collect();
-    let text = format!("{table}\n{warnings}{}{verdict}\n", report.timing_advice().unwrap_or_default());
+    let notes: String = [report.bootstrap_note(), report.timing_advice()].into_iter().flatten().collect();
+    let text = format!("{table}\n{warnings}{notes}{verdict}\n");
     report.answer(printer, &text, report.problem())
 }
 

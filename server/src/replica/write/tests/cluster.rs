@@ -16,7 +16,7 @@ use crate::{
     base::clock::SystemClock,
     cluster::{
         consensus::{Consensus, Recovered, open_log},
-        members::{self, Members},
+        members::Members,
         peer::Peers,
     },
     config::{Addresses, Config, RaftTiming, Security, ServiceLimits},
@@ -145,12 +145,8 @@ impl Replica {
         tasks.spawn(async move { it.run(stop).await });
         let (it, stop) = (members.clone(), stopping.clone());
         tasks.spawn(async move { drop(stop.run_until_cancelled(it.keep_own_addresses()).await) });
-        let (its_identity, its_consensus, stop) = (identity.clone(), consensus.clone(), stopping.clone());
-        tasks.spawn(async move {
-            members::found_or_join(&config, &its_identity, &its_consensus, &peers, None, Uuid::from_u128(42), &stop)
-                .await
-                .unwrap();
-        });
+        let (it, stop) = (members.clone(), stopping.clone());
+        tasks.spawn(async move { it.found_or_join(None, Uuid::from_u128(42), &stop).await.unwrap() });
         self.running =
             Some(Running { consensus, applied, proposer, router, reads, members, identity, stopping, tasks });
     }
