@@ -8,10 +8,13 @@ use std::{path::Path, process::Command, sync::OnceLock};
 use anyhow::{Context as _, bail, ensure};
 
 use crate::{
-    durability::{CANDIDACY, COMMIT, ELECTION, INSTALL, PURGE},
+    durability::{CANDIDACY, COMMIT, ELECTION, INSTALL, ONE_CLUSTER, PURGE},
     liveness::judge::{E2, E3, HEALTH, L3, L4, PAUSE_ELECTION, PAUSE_RENEWAL, PAUSE_UNSERVED, READINESS},
     mode::Mode,
+    observer::TOKEN,
     plan::Work,
+    procedures::{CHANGE, FINISHES},
+    replica::DIVERGED,
     reversions::REVERSION,
     run_state::RunState,
 };
@@ -39,6 +42,8 @@ pub(crate) enum FoundBy {
     Rules { rules: &'static [&'static str], least: u64, of: u64 },
     /// This rule of the liveness mode, within this number of seeds.
     Liveness(&'static str, u64),
+    /// This rule in the procedures mode, within this number of seeds.
+    Procedures(&'static str, u64),
     /// A test of the lease table, which must fail. Some mistakes show rarely or never in a whole cluster.
     LeaseTest(&'static str),
 }
@@ -50,7 +55,7 @@ macro_rules! bugs {
     };
 }
 
-use FoundBy::{LeaseTest, Liveness, Rules, Seeds};
+use FoundBy::{LeaseTest, Liveness, Procedures, Rules, Seeds};
 use Work::{Plain, Shards, Terms};
 
 bugs! {
@@ -135,6 +140,13 @@ bugs! {
     "bug_campaigns_after_pause" "-" "a follower takes its own pause for silence of the raft leader" Liveness(PAUSE_ELECTION, 40);
     "bug_pause_counts_as_unserved" "-" "a pause counts as time without serving" Liveness(PAUSE_UNSERVED, 40);
     "bug_pause_uses_up_timeout" "-" "a pause uses up the timeout of a renewal" Liveness(PAUSE_RENEWAL, 40);
+    "bug_leads_as_former_member" "G1" "a new replica campaigns in an old membership that has its node id" Procedures(ELECTION, 200);
+    "bug_diverges_for_any_sender" "G5" "a replica marks itself as diverged on the word of such a replica" Procedures(DIVERGED, 200);
+    "bug_bootstraps_without_init" "G1" "empty replicas bootstrap a cluster that nobody has requested" Procedures(ONE_CLUSTER, 200);
+    "bug_newer_backup_starts_lower" "G2" "a restore keeps the exact lead of a counter that is ahead of the clock" Procedures(TOKEN, 200);
+    "bug_rejects_replaced_candidate" "L3" "a voter that missed a replacement rejects the new member as candidate" Procedures(L3, 200);
+    "bug_trusts_recent_contact" "L4" "a removal counts a voter that has just failed as running" Procedures(CHANGE, 200);
+    "bug_survivors_compare_addresses" "L4" "survivors that know different addresses never form a cluster" Procedures(FINISHES, 200);
     "bug_results_before_version" "-" "a table of version 7 takes up the rules of version 8" LeaseTest("healing::table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_it");
 }
 
@@ -181,7 +193,7 @@ pub(crate) fn choose(name: &str) -> anyhow::Result<()> {
 pub(crate) fn is_found(run: &RunState) -> bool {
     CHOSEN.get().is_some_and(|bug| match bug.found_by {
         Rules { rules, .. } => rules.iter().all(|rule| run.has_broken(rule)),
-        Liveness(rule, _) => run.has_broken(rule),
+        Liveness(rule, _) | Procedures(rule, _) => run.has_broken(rule),
         Seeds(..) | LeaseTest(_) => run.is_violated(),
     })
 }

@@ -15,9 +15,9 @@ use std::{
 
 use anyhow::Context as _;
 
-use crate::{bugs, mode::Mode, run_state::COVERED, verdict::MARK};
+use crate::{bugs, mode::Mode, verdict::MARK};
 
-/// The number of seeds from which on a campaign must have seen everything in [`COVERED`].
+/// The number of seeds from which on a campaign must have seen everything in [`Mode::situations`].
 const ENOUGH_SEEDS: usize = 50;
 
 pub(crate) fn range(text: &str) -> Result<Range<u64>, String> {
@@ -130,8 +130,8 @@ impl Total {
     }
 
     fn tell(&self, mode: Mode, all_seen: bool) -> bool {
-        let missed: Vec<&str> = COVERED.into_iter().filter(|what| self.sum(what) == 0).collect();
-        for what in COVERED.into_iter().filter(|_| mode == Mode::Safety) {
+        let missed: Vec<&str> = mode.situations().iter().copied().filter(|what| self.sum(what) == 0).collect();
+        for what in mode.situations() {
             println!("{:>9}  {what}", self.sum(what));
         }
         let vacuous = all_seen && self.done >= ENOUGH_SEEDS && !missed.is_empty();

@@ -14,6 +14,11 @@ pub(crate) fn now() -> u64 {
     nanoseconds(PROCESS_TIME.get().or_else(turmoil::sim_elapsed).unwrap_or_default())
 }
 
+/// Returns what a correct wall clock shows.
+pub(crate) fn true_unix_ms() -> u64 {
+    1_700_000_000_000 + now() / 1_000_000
+}
+
 /// Runs a step of a process at this true time.
 pub(crate) fn at(now: Duration, step: impl FnOnce()) {
     PROCESS_TIME.set(Some(now));
@@ -162,7 +167,7 @@ impl tenure_server::clock::Clock for MachineClock {
 
     fn wall_unix_ms(&self) -> u64 {
         let offset = self.inner.lock().wall_offset;
-        (1_700_000_000_000 + now() / 1_000_000).saturating_add_signed(offset)
+        true_unix_ms().saturating_add_signed(offset)
     }
 }
 

@@ -3,10 +3,11 @@
 //! Work and syncs take simulated time on the replica's own runtime, so that a crash interrupts them.
 
 mod log;
+mod volume;
 
 use std::{
     any::Any,
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt,
     io::{self, Cursor, Read, Write},
     path::{Component, Path, PathBuf},
@@ -19,7 +20,8 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tenure_server::disk::{Disk, Expected, NewFile, OpenedLog};
 use tokio::time::sleep;
 
-use crate::durability::Durability;
+pub(crate) use self::volume::Volume;
+use crate::durability::{Durability, Owner};
 
 /// The disk of one machine.
 #[derive(Clone)]
@@ -32,14 +34,10 @@ struct State {
     node: u64,
     durability: Arc<Durability>,
     rng: StdRng,
-    files: BTreeMap<u64, Inode>,
+    volume: Volume,
+    /// The number of the newest file.
     next: u64,
-    dirs: BTreeSet<PathBuf>,
-    names: BTreeMap<PathBuf, u64>,
-    /// The names of files as of the last sync of their directories.
-    durable_names: BTreeMap<PathBuf, u64>,
     locked: BTreeSet<PathBuf>,
-    log: log::Written,
     /// The number of crashes. A file that was opened before the last crash is dead.
     boot: u64,
     /// The longest time that a sync takes while the disk is not stuck.
@@ -112,13 +110,9 @@ impl SimDisk {
             node,
             durability,
             rng: StdRng::seed_from_u64(seed),
-            files: BTreeMap::new(),
+            volume: Volume::default(),
             next: 0,
-            dirs: BTreeSet::new(),
-            names: BTreeMap::new(),
-            durable_names: BTreeMap::new(),
             locked: BTreeSet::new(),
-            log: log::Written::default(),
             boot: 0,
             slowest_sync,
             sync_delay: Duration::ZERO,
@@ -183,15 +177,15 @@ impl SimDisk {
         state.vote = Watched::No;
         state.locked.clear();
         let mut loss = Loss::default();
-        let pending = state.log.pending();
+        let pending = state.volume.log.pending();
         let kept = if all { 0 } else { state.rng.random_range(0..=pending) };
         loss.records = pending - kept;
         state.keep_pending(kept);
         // Either all of the latest renames are durable, or none.
         if state.rng.random_bool(0.5) {
-            state.names = state.durable_names.clone();
+            state.volume.names = state.volume.durable_names.clone();
         }
-        for inode in state.files.values_mut() {
+        for inode in state.volume.files.values_mut() {
             let synced = inode.synced.clone().unwrap_or_default();
             if inode.data == synced {
                 continue;
@@ -208,22 +202,29 @@ impl SimDisk {
             }
             inode.synced = Some(inode.data.clone());
         }
-        state.durable_names = state.names.clone();
-        let named: BTreeSet<u64> = state.names.values().copied().collect();
-        state.files.retain(|id, _| named.contains(id));
+        state.volume.durable_names = state.volume.names.clone();
+        let named: BTreeSet<u64> = state.volume.names.values().copied().collect();
+        state.volume.files.retain(|id, _| named.contains(id));
+        state.volume.read_owner(state.node);
         loss
     }
 
     /// Deletes everything, as on a new machine.
     pub(crate) fn wipe(&self) {
+        self.mount(Volume::default());
+    }
+
+    /// Replaces the volume, and returns the one that was mounted. No process may be running.
+    pub(crate) fn mount(&self, volume: Volume) -> Volume {
         let mut state = self.state.lock();
         state.boot += 1;
-        state.files.clear();
-        state.dirs.clear();
-        state.names.clear();
-        state.durable_names.clear();
         state.locked.clear();
-        state.log = log::Written::default();
+        std::mem::replace(&mut state.volume, volume)
+    }
+
+    /// Returns the replica whose data directory is on this disk, if it belongs to a cluster.
+    pub(crate) fn owner(&self) -> Option<Owner> {
+        self.state.lock().volume.owner.clone()
     }
 }
 
@@ -255,13 +256,14 @@ impl State {
 
     /// See [`SimDisk::durable_snapshot`]. Both the name `<index>-<term>.snap` and the content must be synced.
     fn durable_snapshot(&self) -> Option<u64> {
-        let is_synced = |id: &u64| self.files.get(id).is_some_and(|file| file.synced.as_ref() == Some(&file.data));
+        let is_synced =
+            |id: &u64| self.volume.files.get(id).is_some_and(|file| file.synced.as_ref() == Some(&file.data));
         let index = |path: &Path| path.file_name()?.to_str()?.strip_suffix(".snap")?.split_once('-')?.0.parse().ok();
-        self.durable_names.iter().filter(|(_, id)| is_synced(id)).filter_map(|(path, _)| index(path)).max()
+        self.volume.durable_names.iter().filter(|(_, id)| is_synced(id)).filter_map(|(path, _)| index(path)).max()
     }
 
     fn inode(&self, path: &Path) -> io::Result<&Inode> {
-        self.names.get(&normal(path)).and_then(|id| self.files.get(id)).ok_or_else(|| absent(path))
+        self.volume.names.get(&normal(path)).and_then(|id| self.volume.files.get(id)).ok_or_else(|| absent(path))
     }
 }
 
@@ -293,26 +295,31 @@ impl Disk for SimDisk {
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let dir = normal(dir);
-        self.state.lock().dirs.extend(dir.ancestors().map(Path::to_owned));
+        self.state.lock().volume.dirs.extend(dir.ancestors().map(Path::to_owned));
         Ok(())
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let (dir, mut state) = (normal(dir), self.state.lock());
         let state = &mut *state;
-        state.durable_names.retain(|path, _| path.parent() != Some(&dir));
-        state.durable_names.extend(
-            state.names.iter().filter(|(path, _)| path.parent() == Some(&dir)).map(|(path, id)| (path.clone(), *id)),
+        state.volume.durable_names.retain(|path, _| path.parent() != Some(&dir));
+        state.volume.durable_names.extend(
+            state
+                .volume
+                .names
+                .iter()
+                .filter(|(path, _)| path.parent() == Some(&dir))
+                .map(|(path, id)| (path.clone(), *id)),
         );
         Ok(())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {
         let (dir, state) = (normal(dir), self.state.lock());
-        if !state.dirs.contains(&dir) {
+        if !state.volume.dirs.contains(&dir) {
             return Err(absent(&dir));
         }
-        Ok(state.names.keys().filter(|path| path.parent() == Some(&dir)).cloned().collect())
+        Ok(state.volume.names.keys().filter(|path| path.parent() == Some(&dir)).cloned().collect())
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn Read + Send>> {
@@ -321,31 +328,43 @@ impl Disk for SimDisk {
     }
 
     fn size(&self, path: &Path) -> io::Result<u64> {
-        Ok(self.state.lock().inode(path)?.data.len() as u64)
+        let state = self.state.lock();
+        Ok(if state.volume.dirs.contains(&normal(path)) { 0 } else { state.inode(path)?.data.len() as u64 })
     }
 
     fn create(&self, path: &Path) -> io::Result<Box<dyn NewFile>> {
         let (path, mut state) = (normal(path), self.state.lock());
-        if !path.parent().is_some_and(|dir| state.dirs.contains(dir)) {
+        if !path.parent().is_some_and(|dir| state.volume.dirs.contains(dir)) {
             return Err(absent(&path));
         }
         state.may(Failure::File)?;
         state.next += 1;
         let id = state.next;
-        state.files.insert(id, Inode::default());
-        state.names.insert(path, id);
+        state.volume.files.insert(id, Inode::default());
+        state.volume.names.insert(path, id);
         Ok(Box::new(SimFile { disk: self.clone(), boot: state.boot, id }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
-        let id = state.names.remove(&normal(from)).ok_or_else(|| absent(from))?;
-        state.names.insert(normal(to), id);
+        let state = &mut *state;
+        if state.volume.dirs.contains(&normal(from)) {
+            state.volume.rename_dir(&normal(from), &normal(to));
+            return Ok(());
+        }
+        let id = state.volume.names.remove(&normal(from)).ok_or_else(|| absent(from))?;
+        state.volume.names.insert(normal(to), id);
+        state.volume.read_owner(state.node);
+        if let Some(owner) = &state.volume.owner
+            && let Some(meta) = state.volume.snapshot_meta(&normal(to))
+        {
+            state.durability.stores_snapshot(owner, &meta);
+        }
         Ok(())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.state.lock().names.remove(&normal(path)).map(drop).ok_or_else(|| absent(path))
+        self.state.lock().volume.names.remove(&normal(path)).map(drop).ok_or_else(|| absent(path))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send>> {
@@ -356,7 +375,8 @@ impl Disk for SimDisk {
         Ok(Box::new(Locked { disk: self.clone(), boot: state.boot, path: normal(path) }))
     }
 
-    fn open_log(&self, _dir: &Path, expected: Expected) -> anyhow::Result<OpenedLog> {
+    fn open_log(&self, dir: &Path, expected: Expected) -> anyhow::Result<OpenedLog> {
+        self.create_dir_all(dir)?;
         log::open(self, expected)
     }
 }
@@ -386,7 +406,7 @@ impl SimFile {
     fn with(&self, f: impl FnOnce(&mut Inode)) {
         let mut state = self.disk.state.lock();
         if state.boot == self.boot
-            && let Some(inode) = state.files.get_mut(&self.id)
+            && let Some(inode) = state.volume.files.get_mut(&self.id)
         {
             f(inode);
         }

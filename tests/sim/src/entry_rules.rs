@@ -21,6 +21,11 @@ pub(crate) struct Before {
 }
 
 impl Before {
+    /// Returns the state of a table that no entry has produced, such as the first one of a restored cluster.
+    pub(crate) fn of(table: &LeaseTable) -> Self {
+        Self { clock: table.clock(), queues: queues(table) }
+    }
+
     /// Checks the next entry in the order of the log. Returns each broken rule with a description. A run that
     /// `has_terms` has priorities, and leaves the order of its queues to the checker.
     pub(crate) fn next(

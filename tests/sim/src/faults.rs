@@ -129,13 +129,20 @@ impl Faults {
         self.restart_failed(sim, now);
     }
 
-    /// Ends every fault for good.
+    /// Ends every fault. No new one begins before [`Self::resume_all`].
     pub(crate) fn heal_all(&mut self, sim: &mut Sim<'_>) {
         self.restart = None;
         let now = nanoseconds(sim.elapsed());
         for at in 0..self.slots.len() {
             self.heal(sim, at, now);
             self.slots[at].next = u64::MAX;
+        }
+    }
+
+    /// Lets a fault of each kind begin at a random moment within this time.
+    pub(crate) fn resume_all(&mut self, now: u64, within: Duration) {
+        for slot in &mut self.slots {
+            slot.next = now + self.rng.random_range(0..nanoseconds(within));
         }
     }
 
@@ -170,7 +177,7 @@ impl Faults {
         self.run.trace.line(now, format_args!("disk {} {loss:?}", self.machines[at].name));
     }
 
-    /// Picks the raft leader in most cases, and any replica otherwise.
+    /// Picks the raft leader in most cases, and any replica that is meant to run otherwise.
     fn target(&mut self) -> usize {
         let leader = self.committed.leader();
         if self.rng.random_bool(0.6)
@@ -178,7 +185,8 @@ impl Faults {
         {
             return at;
         }
-        self.rng.random_range(0..self.machines.len())
+        let enabled: Vec<usize> = (0..self.machines.len()).filter(|at| !self.machines[*at].is_kept_down()).collect();
+        if enabled.is_empty() { 0 } else { enabled[self.rng.random_range(0..enabled.len())] }
     }
 
     fn begin(&mut self, sim: &mut Sim<'_>, at: usize, now: u64) {

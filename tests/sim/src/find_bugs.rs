@@ -85,7 +85,7 @@ fn search(bug: &'static Bug, first: Vec<u64>, within: Option<u64>) -> anyhow::Re
     let (work, rules, least, most) = match &bug.found_by {
         FoundBy::LeaseTest(test) => return lease_test(bug, test),
         FoundBy::Seeds(work, most) => (Some(*work), &[][..], 1, *most),
-        FoundBy::Liveness(rule, most) => (None, std::slice::from_ref(rule), 1, *most),
+        FoundBy::Liveness(rule, most) | FoundBy::Procedures(rule, most) => (None, std::slice::from_ref(rule), 1, *most),
         FoundBy::Rules { rules, least, of } => (None, *rules, *least, *of),
     };
     let most = within.unwrap_or(most);
@@ -111,7 +111,11 @@ fn seed_with(bug: Option<&Bug>, seed: u64) -> anyhow::Result<Output> {
     let mut command = Command::new(std::env::current_exe().context("the path of this program is unknown")?);
     command.args(["--seed", &seed.to_string()]);
     if let Some(bug) = bug {
-        let mode = if matches!(bug.found_by, FoundBy::Liveness(..)) { Mode::Liveness } else { Mode::Safety };
+        let mode = match bug.found_by {
+            FoundBy::Liveness(..) => Mode::Liveness,
+            FoundBy::Procedures(..) => Mode::Procedures,
+            FoundBy::Seeds(..) | FoundBy::Rules { .. } | FoundBy::LeaseTest(_) => Mode::Safety,
+        };
         command.args(["--bug", bug.name, "--mode", mode.name()]);
     }
     command.output().context("cannot start a run")

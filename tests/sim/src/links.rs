@@ -15,6 +15,11 @@ use tokio::time::{Sleep, sleep};
 /// The time after which TCP sends again what a firewall has dropped.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 
+/// The caller that stands for all machines, in a link to a peer port. Such a link also holds back what is on its way.
+pub(crate) const ANY_PEER: &str = "*";
+/// The number of bytes that a slow link delivers in a millisecond.
+pub(crate) const SLOW_BYTES: usize = 400;
+
 /// What happens to the connections that one machine opens to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum LinkState {
@@ -24,6 +29,8 @@ pub(crate) enum LinkState {
     OldOnly,
     /// Nothing arrives, in either direction of a connection.
     Cut,
+    /// The callee receives [`SLOW_BYTES`] in a millisecond. This applies only to [`ANY_PEER`].
+    Slow,
 }
 
 /// All links of a run, by the names of the caller and the callee.
@@ -43,7 +50,7 @@ impl Links {
 
     pub(crate) fn between(&self, from: &str, to: &str) -> Link {
         let state = Arc::clone(self.0.lock().entry([from.to_owned(), to.to_owned()]).or_default());
-        Link { state, retry: None }
+        Link { state, retry: None, busy: None }
     }
 }
 
@@ -52,6 +59,8 @@ impl Links {
 pub(crate) struct Link {
     state: SharedState,
     retry: Option<Pin<Box<Sleep>>>,
+    /// The end of the millisecond in which a slow link has delivered its bytes.
+    busy: Option<Pin<Box<Sleep>>>,
 }
 
 impl Link {
@@ -60,6 +69,20 @@ impl Link {
         while *self.state.lock() != LinkState::Open {
             sleep(RETRANSMISSION).await;
         }
+    }
+
+    pub(crate) fn is_slow(&self) -> bool {
+        *self.state.lock() == LinkState::Slow
+    }
+
+    /// Is ready when a slow link can deliver its next bytes.
+    pub(crate) fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.busy.as_mut().map_or(Poll::Ready(()), |busy| busy.as_mut().poll(cx))
+    }
+
+    /// Records that a slow link has delivered bytes.
+    pub(crate) fn occupy(&mut self) {
+        self.busy = Some(Box::pin(sleep(Duration::from_millis(1))));
     }
 
     /// Is ready while the link carries the bytes of a connection that exists.

@@ -25,6 +25,7 @@ mod observer;
 mod operator;
 mod panics;
 mod plan;
+mod procedures;
 mod process;
 mod queues;
 mod reads;
@@ -133,9 +134,7 @@ fn run(args: Args) -> anyhow::Result<bool> {
     }
     match (args.seed, args.seeds, args.regressions) {
         (Some(seed), _, _) => one(args.mode, seed, args.verbose, args.trace.as_deref(), args.history),
-        (_, Some(seeds), _) => {
-            campaign::run(args.mode, seeds.collect(), args.jobs, args.within, args.mode == Mode::Safety)
-        }
+        (_, Some(seeds), _) => campaign::run(args.mode, seeds.collect(), args.jobs, args.within, true),
         (_, _, Some(file)) => {
             campaign::listed(&file).and_then(|seeds| campaign::run(args.mode, seeds, args.jobs, args.within, false))
         }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::{liveness, run, world::Report};
+use crate::{liveness, procedures, run, run_state::COVERED, world::Report};
 
 /// The way in which a seed becomes a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -13,6 +13,8 @@ pub(crate) enum Mode {
     Liveness,
     /// As liveness, but the seeds 0..768 are all patterns of links, raft leader and hung disk among three voters.
     Patterns,
+    /// An operator performs the procedures of the manual during faults.
+    Procedures,
 }
 
 impl Mode {
@@ -22,6 +24,16 @@ impl Mode {
             Self::Safety => "safety",
             Self::Liveness => "liveness",
             Self::Patterns => "patterns",
+            Self::Procedures => "procedures",
+        }
+    }
+
+    /// Returns the situations that a campaign must reach.
+    pub(crate) fn situations(self) -> &'static [&'static str] {
+        match self {
+            Self::Safety => &COVERED,
+            Self::Liveness | Self::Patterns => &[],
+            Self::Procedures => &procedures::SITUATIONS,
         }
     }
 
@@ -36,6 +48,7 @@ impl Mode {
             Self::Safety => run::run(seed, trace),
             Self::Liveness => liveness::run(liveness::Scenario::of(seed), trace),
             Self::Patterns => liveness::run(liveness::Scenario::pattern(seed), trace),
+            Self::Procedures => procedures::run(seed, trace),
         }
     }
 }

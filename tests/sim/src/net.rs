@@ -19,7 +19,7 @@ use crate::{
     clock::now,
     kernel::{self, Accepted, Kernel},
     late_answers::{HeldBack, Lateness},
-    links::{Link, Links},
+    links::{ANY_PEER, Link, Links, SLOW_BYTES},
     run_state::RunState,
     trace::Trace,
 };
@@ -47,8 +47,17 @@ impl<S> Traced<S> {
 impl<S: AsyncRead + Unpin> AsyncRead for Traced<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         ready!(self.link.poll_carries(cx));
-        let Self { stream, lateness, held_back, .. } = &mut *self;
-        held_back.poll_read(Pin::new(stream), lateness.get(), cx, buf)
+        let Self { stream, lateness, held_back, link, .. } = &mut *self;
+        if !link.is_slow() {
+            return held_back.poll_read(Pin::new(stream), lateness.get(), cx, buf);
+        }
+        ready!(link.poll_idle(cx));
+        let mut part = ReadBuf::new(buf.initialize_unfilled_to(buf.remaining().min(SLOW_BYTES)));
+        ready!(held_back.poll_read(Pin::new(stream), lateness.get(), cx, &mut part))?;
+        let length = part.filled().len();
+        buf.advance(length);
+        link.occupy();
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -71,14 +80,17 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Traced<S> {
 }
 
 /// Accepts connections on a port. If it `authenticates`, the other side is the user with the name of its machine.
-async fn incoming(node: &str, port: u16, authenticates: bool, trace: &Arc<Trace>) -> io::Result<Incoming> {
+async fn incoming(node: &str, port: u16, authenticates: bool, run: &RunState) -> io::Result<Incoming> {
     let mut backlog = kernel::listen(port).await?;
     let node = node.to_owned();
-    let trace = Arc::clone(trace);
+    let trace = Arc::clone(&run.trace);
+    let links = run.links.clone();
     Ok(Box::pin(futures::stream::poll_fn(move |cx| {
         let Some(Accepted { socket, peer, machine }) = ready!(backlog.poll_recv(cx)) else { return Poll::Ready(None) };
         let label = format!("{node}:{port}>{peer}");
-        let io = Traced::new(socket, label, Arc::clone(&trace), Lateness::default(), Link::default());
+        let link =
+            if matches!(port, CLIENT_PORT | HTTP_PORT) { Link::default() } else { links.between(ANY_PEER, &node) };
+        let io = Traced::new(socket, label, Arc::clone(&trace), Lateness::default(), link);
         Poll::Ready(Some(Ok(match machine.filter(|_| authenticates) {
             Some(machine) => Conn::authenticated(io, peer.to_string(), &machine),
             None => Conn::new(io, peer.to_string()),
@@ -87,16 +99,11 @@ async fn incoming(node: &str, port: u16, authenticates: bool, trace: &Arc<Trace>
 }
 
 /// Opens the ports of a simulated replica. Must run on its host.
-pub(crate) async fn listeners(
-    node: &str,
-    peer_port: u16,
-    authenticates: bool,
-    trace: &Arc<Trace>,
-) -> io::Result<Listeners> {
+pub(crate) async fn listeners(node: &str, peer_port: u16, run: &RunState) -> io::Result<Listeners> {
     Ok(Listeners {
-        client: incoming(node, CLIENT_PORT, authenticates, trace).await?,
-        peer: incoming(node, peer_port, false, trace).await?,
-        http: incoming(node, HTTP_PORT, false, trace).await?,
+        client: incoming(node, CLIENT_PORT, run.plan.authenticated, run).await?,
+        peer: incoming(node, peer_port, false, run).await?,
+        http: incoming(node, HTTP_PORT, false, run).await?,
         kube: None,
     })
 }
@@ -158,11 +165,16 @@ impl Dialer {
 pub(crate) struct PeerDialer {
     pub(crate) dialer: Dialer,
     pub(crate) kernel: Kernel,
+    pub(crate) entries_per_append: Option<u64>,
 }
 
 impl Connector for PeerDialer {
     fn connect(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>> {
-        let Self { dialer, kernel } = self.clone();
+        let Self { dialer, kernel, .. } = self.clone();
         Box::pin(async move { dialer.open(&addr, kernel.connect(addr.clone())).await.map(|io| Conn::new(io, addr)) })
+    }
+
+    fn max_entries_per_append(&self) -> Option<u64> {
+        self.entries_per_append
     }
 }

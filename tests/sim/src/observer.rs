@@ -1,6 +1,6 @@
 //! Checks every replica at each entry that it applies: the invariants of the lease table, the rules of tokens, and that
 //! all replicas agree. The first replica that applies an entry also records the committed changes, which are the
-//! witness of the history.
+//! witness of the history. Each cluster has a log of its own, but the rule for tokens applies across clusters.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,12 +12,15 @@ use std::{
 
 use parking_lot::Mutex;
 use tenure_checker::history::{Committed, GroupSeen, HistoryEvent};
-use tenure_lease::{Applied, EndReason, Event, EventKind, LeaseTable, NoticeKind, RaftLeaderId, Scope, Selector};
+use tenure_lease::{
+    Applied, EndReason, Event, EventKind, Frozen, LeaseTable, NoticeKind, RaftLeaderId, Scope, Selector,
+};
 use tenure_model::work;
+use tenure_proto::peer::v1::{BackupHead, LogId};
 use tenure_server::{ApplyObserver, disk::LogPosition};
 
 use crate::{
-    clock::now,
+    clock::{now, true_unix_ms},
     direct_calls::EDIT,
     disk::SimDisk,
     durability::{Durability, INSTALL},
@@ -27,13 +30,22 @@ use crate::{
     run_state::RunState,
 };
 
+/// Every grant of a lease has a larger token than all earlier ones, and no token is live twice.
+pub(crate) const TOKEN: &str = "token";
+
 /// The committed part of the log, as the observers of all replicas know it.
 pub(crate) struct CommittedLog {
     run: Arc<RunState>,
     pub(crate) durability: Arc<Durability>,
-    state: Mutex<State>,
+    clusters: Mutex<BTreeMap<Arc<str>, State>>,
+    /// The largest token that each lease ever had, in any cluster.
+    tokens: Mutex<BTreeMap<String, u64>>,
 }
 
+/// A copy of the lease table, from which a backup file can be written.
+pub(crate) type Backup = Arc<(BackupHead, Frozen)>;
+
+/// The committed log of one cluster.
 #[derive(Default)]
 struct State {
     /// The hash of the state after each entry.
@@ -46,8 +58,13 @@ struct State {
     queues: Queues,
     /// True once a waiter has made a holder yield.
     has_preempted: bool,
-    /// The largest token that each lease ever had.
-    tokens: BTreeMap<String, u64>,
+    /// The lease clock after each entry.
+    clocks: BTreeMap<LogPosition, u64>,
+    /// The lease clock in the state from which the cluster was restored.
+    restored_clock: Option<u64>,
+    /// True if the table after the next entry is to be backed up.
+    wants_backup: bool,
+    backup: Option<Backup>,
     revision: u64,
     /// The tokens that are still live, with the raft leader that granted them.
     granted_by: BTreeMap<u64, RaftLeaderId>,
@@ -57,38 +74,63 @@ struct State {
 
 impl CommittedLog {
     pub(crate) fn new(run: Arc<RunState>) -> Arc<Self> {
-        Arc::new(Self { durability: Durability::new(Arc::clone(&run)), run, state: Mutex::default() })
+        let durability = Durability::new(Arc::clone(&run));
+        Arc::new(Self { durability, run, clusters: Mutex::default(), tokens: Mutex::default() })
+    }
+
+    /// Reads or changes the state of the current cluster. Returns the default if there is none.
+    fn current<T: Default>(&self, work: impl FnOnce(&mut State) -> T) -> T {
+        let Some(cluster) = self.durability.current_cluster() else { return T::default() };
+        work(self.clusters.lock().entry(cluster).or_default())
     }
 
     /// Returns the node id of the raft leader that wrote the newest entry, 0 before the first entry.
     pub(crate) fn leader(&self) -> u64 {
-        self.state.lock().leader.node
+        self.current(|state| state.leader.node)
     }
 
     /// Returns the term of the newest entry.
     pub(crate) fn term(&self) -> u64 {
-        self.state.lock().leader.term
+        self.current(|state| state.leader.term)
     }
 
     /// Returns the index of the newest entry that any replica has applied.
     pub(crate) fn newest(&self) -> u64 {
-        self.state.lock().newest
+        self.current(|state| state.newest)
     }
 
     /// Returns the number of the newest change.
     pub(crate) fn revision(&self) -> u64 {
-        self.state.lock().revision
+        self.current(|state| state.revision)
+    }
+
+    /// Returns the lease clock after the last committed entry of a log that ends at this position.
+    pub(crate) fn lease_clock_at(&self, end: LogPosition) -> u64 {
+        self.current(|state| state.clocks.range(..=end).next_back().map_or(0, |(_, clock)| *clock))
+    }
+
+    /// Returns the lease clock in the state from which the cluster was restored.
+    pub(crate) fn restored_clock(&self) -> Option<u64> {
+        self.current(|state| state.restored_clock)
+    }
+
+    /// Copies the table after the next entry, for [`Self::take_backup`].
+    pub(crate) fn request_backup(&self) {
+        self.current(|state| state.wants_backup = true);
+    }
+
+    pub(crate) fn take_backup(&self) -> Option<Backup> {
+        self.current(|state| state.backup.take())
     }
 
     /// Returns the newest entry with a command that each of these replicas has applied.
     pub(crate) fn progress(&self, nodes: &[String]) -> Vec<u64> {
-        let state = self.state.lock();
-        nodes.iter().map(|node| state.applied.get(node).copied().unwrap_or(0)).collect()
+        nodes.iter().map(|node| self.current(|state| state.applied.get(node).copied().unwrap_or(0))).collect()
     }
 
     /// Tells whether these replicas have all applied the newest entry.
     pub(crate) fn all_agree(&self, nodes: &[String]) -> bool {
-        let newest = self.state.lock().newest;
+        let newest = self.newest();
         self.progress(nodes).iter().all(|applied| *applied >= newest)
     }
 
@@ -104,8 +146,20 @@ impl CommittedLog {
         }
     }
 
-    fn first(&self, state: &mut State, index: u64, leader: RaftLeaderId, table: &LeaseTable, applied: &Applied) {
-        self.durability.applies(LogPosition { term: leader.term, node: leader.node, index });
+    fn first(&self, cluster: &Arc<str>, state: &mut State, at: LogPosition, table: &LeaseTable, applied: &Applied) {
+        let LogPosition { term, node, index } = at;
+        let leader = RaftLeaderId { term, node };
+        self.durability.applies(cluster, at);
+        state.clocks.insert(at, table.clock().0);
+        if std::mem::take(&mut state.wants_backup) {
+            let head = BackupHead {
+                cluster_id: cluster.to_string(),
+                last_log_id: Some(LogId { term, node, index }),
+                wall_unix_ms: true_unix_ms(),
+                ..BackupHead::default()
+            };
+            state.backup = Some(Arc::new((head, table.freeze())));
+        }
         if leader != state.leader {
             (state.leader, state.leader_since) = (leader, now());
             self.run.record(HistoryEvent::RaftLeader { node: format!("n{}", leader.node), term: leader.term });
@@ -175,11 +229,11 @@ impl CommittedLog {
                 self.run.covered("hand-over to a waiter");
             }
             state.granted_by.insert(lease.token, leader);
-            let before = state.tokens.insert(name.clone(), lease.token).unwrap_or(0);
+            let before = self.tokens.lock().insert(name.clone(), lease.token).unwrap_or(0);
             if lease.token <= before || lease.token != event.revision {
                 self.run.violation(
                     now(),
-                    "token",
+                    TOKEN,
                     format!("{name} was granted token {} at revision {} after {before}", lease.token, event.revision),
                 );
             }
@@ -230,7 +284,7 @@ impl ReplicaObserver {
             if lease.holder.is_some() && !tokens.insert(lease.token) {
                 self.committed.run.violation(
                     now(),
-                    "token",
+                    TOKEN,
                     format!("{}: token {} is live twice after entry {index}", self.node, lease.token),
                 );
             }
@@ -242,12 +296,17 @@ impl ApplyObserver for ReplicaObserver {
     fn applied(&self, index: u64, committed_by: RaftLeaderId, table: &LeaseTable, applied: &Applied) {
         self.look(index, table);
         let committed = &self.committed;
-        let mut state = committed.state.lock();
-        committed.agree(&mut state, &self.node, index, table);
+        let cluster = self.disk.owner().expect("a replica that applies entries belongs to a cluster").cluster;
+        let is_current = committed.durability.current_cluster().as_ref() == Some(&cluster);
+        let mut clusters = committed.clusters.lock();
+        let state = clusters.entry(Arc::clone(&cluster)).or_default();
+        committed.agree(state, &self.node, index, table);
         state.applied.insert(self.node.clone(), index);
-        if index > state.newest {
+        // A disk of a replaced cluster replays its log when it returns. That grants nothing.
+        if index > state.newest && is_current {
             state.newest = index;
-            committed.first(&mut state, index, committed_by, table, applied);
+            let at = LogPosition { term: committed_by.term, node: committed_by.node, index };
+            committed.first(&cluster, state, at, table, applied);
         }
         committed
             .run
@@ -261,10 +320,19 @@ impl ApplyObserver for ReplicaObserver {
 
     fn replaced(&self, index: u64, table: &LeaseTable) {
         let starting = !self.started.swap(true, Ordering::Relaxed);
-        let mut state = self.committed.state.lock();
-        state.applied.insert(self.node.clone(), index);
+        let mut clusters = self.committed.clusters.lock();
+        for state in clusters.values_mut() {
+            state.applied.remove(&self.node);
+        }
         if index == 0 {
             return;
+        }
+        let cluster = self.disk.owner().expect("a replica with a snapshot belongs to a cluster").cluster;
+        let state = clusters.entry(cluster).or_default();
+        state.applied.insert(self.node.clone(), index);
+        if state.newest == 0 {
+            state.restored_clock = Some(table.clock().0);
+            state.before = Before::of(table);
         }
         self.look(index, table);
         if !starting {
@@ -275,7 +343,7 @@ impl ApplyObserver for ReplicaObserver {
         } else if table.totals().held > 0 {
             self.committed.run.covered("snapshot installed with live leases");
         }
-        self.committed.agree(&mut state, &self.node, index, table);
+        self.committed.agree(state, &self.node, index, table);
         self.committed.run.trace.line(now(), format_args!("replaced {} {index} {}", self.node, table.revision()));
     }
 }

@@ -25,6 +25,8 @@ pub(crate) enum Work {
     Terms,
     /// Users divide shards, and run a job at its due times.
     Shards,
+    /// Users only hold whole leases, which costs little in long runs.
+    Holds,
 }
 
 impl Work {
@@ -46,7 +48,7 @@ impl Work {
 pub(crate) struct Plan {
     /// The seed.
     pub(crate) seed: u64,
-    /// The number of replicas, 3 or 5.
+    /// The number of machines for replicas, without the spare one.
     pub(crate) replicas: u64,
     /// The behaviour of the clocks.
     pub(crate) clocks: Clocks,
@@ -80,6 +82,8 @@ pub(crate) struct Plan {
     pub(crate) authenticated: bool,
     /// The work of the users.
     pub(crate) work: Work,
+    /// The largest number of log entries in one request, if it is below the default.
+    pub(crate) entries_per_append: Option<u64>,
 }
 
 impl Plan {
@@ -106,6 +110,7 @@ impl Plan {
             watch_queue: [1, 2, 16, 1_024][rng.random_range(0..4)],
             authenticated: rng.random_bool(0.5),
             work: Work::of(seed),
+            entries_per_append: None,
         }
     }
 
@@ -123,7 +128,7 @@ impl Plan {
 
     /// Tells whether requests have terms, so that the checker judges the order of the queues.
     pub(crate) fn has_terms(&self) -> bool {
-        self.work != Work::Plain
+        matches!(self.work, Work::Terms | Work::Shards)
     }
 
     /// Returns the number of shards in the group. The smallest is below the number of workers.

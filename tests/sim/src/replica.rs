@@ -1,7 +1,8 @@
 //! A simulated machine with a replica on it. Its disk and its clocks outlive the process.
 
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
+    path::PathBuf,
     rc::Rc,
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
@@ -12,6 +13,7 @@ use tenure_checker::history::HistoryEvent;
 use tenure_server::{
     Environment,
     config::{ClientSecurity, Config, DEFAULT_MAX_CONNECTION_AGE, Operations, Security, ServiceLimits},
+    disk::Disk as _,
 };
 use tokio::sync::watch;
 
@@ -39,6 +41,17 @@ fn client_security() -> ClientSecurity {
     }
 }
 
+/// A replica marks its data directory as diverged only after a rollback, and no simulated disk is rolled back.
+pub(crate) const DIVERGED: &str = "diverged";
+
+/// The settings that decide how an empty replica joins a cluster.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Setup {
+    /// The node ids and peer addresses of `[[members]]`.
+    pub(crate) members: Vec<(u64, String)>,
+    pub(crate) bootstrap: bool,
+}
+
 /// A machine and its replica.
 #[derive(Clone)]
 pub(crate) struct Machine {
@@ -46,8 +59,8 @@ pub(crate) struct Machine {
     pub(crate) name: String,
     pub(crate) disk: SimDisk,
     pub(crate) clock: MachineClock,
-    /// Tells whether the replica founds the cluster. Otherwise it is added later.
-    initial: bool,
+    /// The settings with which the next process starts.
+    pub(crate) setup: Rc<RefCell<Setup>>,
     scheduler: Rc<Scheduler>,
     boots: Rc<Cell<u64>>,
     peer_port: Rc<Cell<u16>>,
@@ -74,12 +87,14 @@ impl Machine {
             run.plan.slew(&name),
         );
         let disk = SimDisk::new(id, rng.random(), run.plan.slowest_sync, Arc::clone(&committed.durability));
+        let founders = (1..=run.plan.replicas).map(|id| (id, net::address(&format!("n{id}"), PEER_PORT)));
+        let setup = if initial { Setup { members: founders.collect(), bootstrap: true } } else { Setup::default() };
         Self {
             id,
             name,
             disk,
             clock,
-            initial,
+            setup: Rc::new(RefCell::new(setup)),
             // 61 is the default of tokio, and so of `tenured`.
             scheduler: Rc::new(Scheduler::new([1, 4, 61, 61][rng.random_range(0..4)])),
             boots: Rc::default(),
@@ -93,16 +108,13 @@ impl Machine {
 
     fn config(&self) -> Config {
         let plan = &self.run.plan;
+        let setup = self.setup.borrow().clone();
         Config {
             node_id: self.id,
-            data_dir: format!("/{}/data", self.name).into(),
+            data_dir: self.data_dir(),
             advertise: net::addresses(&self.name, self.peer_port.get()),
-            initial_members: if self.initial {
-                (1..=plan.replicas).map(|id| (id, net::address(&format!("n{id}"), PEER_PORT))).collect()
-            } else {
-                Vec::new()
-            },
-            bootstrap: self.initial,
+            initial_members: setup.members,
+            bootstrap: setup.bootstrap,
             raft: plan.raft,
             limits: ServiceLimits {
                 min_duration: Duration::from_millis(100),
@@ -117,6 +129,14 @@ impl Machine {
             operations: Operations { autopilot: plan.autopilot, ..Operations::default() },
             security: Security { client: plan.authenticated.then(client_security), ..Security::default() },
         }
+    }
+
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        format!("/{}/data", self.name).into()
+    }
+
+    pub(crate) fn peer_address(&self) -> String {
+        net::address(&self.name, self.peer_port.get())
     }
 
     pub(crate) fn run_state(&self) -> &Arc<RunState> {
@@ -155,11 +175,13 @@ impl Machine {
 
     /// Runs the process from its start to its end. The trace notes the reason of the end, and the machine goes on.
     pub(crate) async fn run(self) -> turmoil::Result {
+        if self.is_kept_down() {
+            return Ok(());
+        }
         let boot = self.boots.get() + 1;
         self.boots.set(boot);
         self.stop.send_replace(false);
-        let listeners =
-            net::listeners(&self.name, self.peer_port.get(), self.run.plan.authenticated, &self.run.trace).await?;
+        let listeners = net::listeners(&self.name, self.peer_port.get(), &self.run).await?;
         let observer = ReplicaObserver {
             id: self.id,
             node: self.name.clone(),
@@ -173,6 +195,7 @@ impl Machine {
             connector: Arc::new(PeerDialer {
                 dialer: Dialer::new(&self.name, &self.run, Lateness::default()),
                 kernel: Kernel::current(),
+                entries_per_append: self.run.plan.entries_per_append,
             }),
             clock: Arc::new(self.clock.clone()),
             disk: Arc::new(self.disk.clone()),
@@ -199,5 +222,10 @@ impl Machine {
         // `Debug` would include a backtrace where RUST_BACKTRACE is set, and that differs from build to build.
         let how = ended.map_or_else(|error| format!("{error:#}"), |()| "well".to_owned());
         self.run.trace.line(crate::clock::now(), format_args!("ended {} {how}", self.name));
+        let files = self.disk.list(&self.data_dir()).unwrap_or_default();
+        if files.iter().filter_map(|path| path.file_name()?.to_str()).any(|name| name.starts_with("diverged-")) {
+            self.run.violation(crate::clock::now(), DIVERGED, format!("{} has stopped for good: {how}", self.name));
+            self.keep_down(true);
+        }
     }
 }

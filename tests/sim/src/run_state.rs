@@ -146,6 +146,11 @@ impl RunState {
     /// Counts something that a campaign should have seen.
     pub(crate) fn covered(&self, what: &'static str) {
         debug_assert!(COVERED.contains(&what), "{what}");
+        self.count(what);
+    }
+
+    /// Counts a situation of any mode.
+    pub(crate) fn count(&self, what: &'static str) {
         *self.coverage.lock().entry(what).or_default() += 1;
     }
 

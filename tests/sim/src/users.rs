@@ -174,6 +174,7 @@ impl UserMachine {
             Work::Plain => plain_tasks(&user, self.name(), plan),
             Work::Terms => tasks_with_terms(&user, self.name()),
             Work::Shards => tasks_with_shards(&user, self.name(), plan.shards()),
+            Work::Holds => vec![spawn_local(user("hold").hold()), spawn_local(user("more").hold())],
         };
         for task in tasks {
             task.await?;

@@ -23,7 +23,11 @@ pub(crate) const BROKEN: &str = "broken=";
 pub(crate) fn print(mode: Mode, report: &Report, history: Option<PathBuf>) -> anyhow::Result<bool> {
     let run = &report.run;
     let (recorded, seed) = (run.recorder.history(), run.plan.seed);
-    let judged = tenure_checker::judge(&recorded);
+    let mut judged = tenure_checker::judge(&recorded);
+    if report.spans_clusters {
+        // A restore forgets changes on purpose, so only the properties about holders and tokens reach across it.
+        judged.lines.retain(|line| matches!(line.id, "P1" | "P2"));
+    }
     let seen = run.violations();
     let violations = judged.violations() + seen.len() as u64;
     println!("{:?}", run.plan);

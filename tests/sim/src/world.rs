@@ -36,6 +36,8 @@ const END_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Report {
     pub(crate) run: Arc<RunState>,
     pub(crate) faults: u64,
+    /// True if a restore or a recovery has replaced a cluster.
+    pub(crate) spans_clusters: bool,
     /// The simulated time that passed.
     pub(crate) elapsed: Duration,
     pub(crate) lines: u64,
@@ -188,7 +190,8 @@ impl World {
             // A panic may have left the simulation half way through a step, so dropping it is not safe.
             std::mem::forget(sim);
         }
-        Ok(Report { run, faults: faults.count + trap.count, elapsed, lines, hash })
+        let spans_clusters = committed.durability.has_retired_cluster();
+        Ok(Report { run, faults: faults.count + trap.count, spans_clusters, elapsed, lines, hash })
     }
 
     /// Lets a millisecond pass. A run with a mistake on purpose ends as soon as that is found.

@@ -95,7 +95,7 @@ fn only_a_renewal_that_is_lost_by_the_expiry_of_its_own_entry_breaks_the_order()
         let mut applied = expiry.clone();
         let lost = RenewResult::Lost(Box::new(Lost { reason, holder: None, token }));
         applied.outcomes.push(Outcome::Renewed(vec![lost]));
-        let broken = entry_rules::Before::default().next(&table, &applied, false);
+        let broken = entry_rules::Before::of(&table).next(&table, &applied, false);
         broken.into_iter().map(|(rule, _)| rule).collect::<Vec<_>>()
     };
     assert_eq!(broken_rules(EndReason::Expired), ["order"]);

@@ -4,13 +4,14 @@
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use rand::Rng as _;
+use tenure_proto::peer::v1::Membership;
 use tenure_server::disk::{
     Expected, Flushed, Journal, LogHead, LogPosition, Mark, MarkedLog, Marks, OpenedLog, Record, SavedVote,
 };
 use tokio::{sync::mpsc, time::sleep};
 
 use super::{Failure, SimDisk, State, Watched};
-use crate::durability::{Change, PURGE};
+use crate::durability::{Change, Owner, PURGE};
 
 /// The changes to the log in order, the part of them that is durable, and the part that the replica knows to be
 /// durable.
@@ -36,24 +37,28 @@ impl Written {
 impl State {
     /// Keeps only the first `pending` changes of the log that were not durable, and makes them durable.
     pub(super) fn keep_pending(&mut self, pending: usize) {
-        let end = self.log.durable + pending;
-        self.log.changes.truncate(end);
+        let end = self.volume.log.durable + pending;
+        self.volume.log.changes.truncate(end);
         self.sync_log(end);
+    }
+
+    fn owner(&self) -> &Owner {
+        self.volume.owner.as_ref().expect("a replica joins a cluster before it writes to its log")
     }
 
     /// Makes the first `end` changes of the log durable.
     fn sync_log(&mut self, end: usize) {
-        while self.log.durable < end {
-            self.durability.synced(self.node, &self.log.changes[self.log.durable]);
-            self.log.durable += 1;
+        while self.volume.log.durable < end {
+            self.durability.synced(self.owner(), &self.volume.log.changes[self.volume.log.durable]);
+            self.volume.log.durable += 1;
         }
     }
 
     /// Has a change checked that the replica writes to a log that ends at `last`.
     fn check_change(&self, last: Option<LogPosition>, change: &Change) {
         match change {
-            Change::Append(at, record) => self.durability.appends(last, *at, record),
-            Change::Vote(vote) => self.durability.votes(self.node, last, *vote),
+            Change::Append(at, record) => self.durability.appends(self.owner(), last, *at, record),
+            Change::Vote(vote) => self.durability.votes(self.owner(), last, *vote),
             Change::Purge(upto) => {
                 self.durability.relies_on_snapshot(PURGE, self.node, upto.index, self.durable_snapshot());
             }
@@ -66,7 +71,22 @@ impl SimDisk {
     /// Returns the index of the entry that was appended last.
     pub(crate) fn last_index(&self) -> u64 {
         let index = |change: &Change| if let Change::Append(at, _) = change { Some(at.index) } else { None };
-        self.state.lock().log.changes.iter().rev().find_map(index).unwrap_or(0)
+        self.state.lock().volume.log.changes.iter().rev().find_map(index).unwrap_or(0)
+    }
+
+    /// Returns the position at which the log ends.
+    pub(crate) fn log_end(&self) -> Option<LogPosition> {
+        let mut view = View::default();
+        self.state.lock().volume.log.changes.iter().for_each(|change| view.take(change.clone()));
+        view.head.last
+    }
+
+    /// Returns the membership that was appended last, with its index.
+    pub(crate) fn last_membership(&self) -> Option<(u64, Membership)> {
+        self.state.lock().volume.log.changes.iter().rev().find_map(|change| match change {
+            Change::Append(at, record) => Some((at.index, record.membership()?)),
+            _ => None,
+        })
     }
 }
 
@@ -74,7 +94,7 @@ impl SimDisk {
 pub(super) fn open(disk: &SimDisk, expected: Expected) -> anyhow::Result<OpenedLog> {
     let mut state = disk.state.lock();
     let boot = state.boot;
-    let log = &mut state.log;
+    let log = &mut state.volume.log;
     anyhow::ensure!(log.exists || !expected.member, "the Raft log is gone although this replica belongs to a cluster");
     log.exists = true;
     let mut view = View::default();
@@ -145,7 +165,7 @@ impl Marks for SimMarks {
     fn reached(&self, mark: &Mark) {
         let mut state = self.disk.state.lock();
         if state.boot == self.boot {
-            state.log.mark = *mark;
+            state.volume.log.mark = *mark;
         }
     }
 }
@@ -167,10 +187,10 @@ impl SimJournal {
         }
         state.check_change(self.view.head.last, &change);
         state.may(Failure::Write)?;
-        state.log.changes.push(change.clone());
+        state.volume.log.changes.push(change.clone());
         self.view.take(change);
         state.may(Failure::NextFile)?;
-        Ok(state.log.end())
+        Ok(state.volume.log.end())
     }
 }
 
@@ -194,7 +214,7 @@ impl Journal for SimJournal {
     }
 
     fn append(&mut self, entries: &mut dyn Iterator<Item = (LogPosition, Record)>) -> io::Result<u64> {
-        let mut end = self.disk.state.lock().log.end();
+        let mut end = self.disk.state.lock().volume.log.end();
         for (at, record) in entries {
             end = self.write(Change::Append(at, record))?;
         }
@@ -224,7 +244,7 @@ impl Journal for SimJournal {
 
     fn flush(&mut self, done: Flushed) -> io::Result<()> {
         let mut state = self.disk.state.lock();
-        let upto = state.log.changes.len();
+        let upto = state.volume.log.changes.len();
         if state.working && state.boot == self.boot {
             // Closing the log waits for the disk.
             state.sync_log(upto);

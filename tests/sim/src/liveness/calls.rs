@@ -39,11 +39,11 @@ pub(super) struct Probe {
 
 pub(super) type Probes = Rc<RefCell<Vec<Probe>>>;
 
-pub(super) fn name_of(node: u64) -> String {
+pub(crate) fn name_of(node: u64) -> String {
     format!("n{node}")
 }
 
-pub(super) fn channel(dialer: &Dialer, node: u64) -> Channel {
+pub(crate) fn channel(dialer: &Dialer, node: u64) -> Channel {
     channel_to(dialer, node, CLIENT_PORT)
 }
 
@@ -92,7 +92,8 @@ pub(super) fn acquire_request(name: &str, seconds: i64) -> v1::AcquireRequest {
     }
 }
 
-async fn write_and_read(channel: Channel, number: usize) -> Result<(), tonic::Status> {
+/// Acquires a lease whose name has this number, and reads it.
+pub(crate) async fn write_and_read(channel: Channel, number: usize) -> Result<(), tonic::Status> {
     let name = format!("probe-{number}");
     let mut leases = LeaseServiceClient::new(channel);
     let mut answers = leases.acquire(acquire_request(&name, 1)).await?.into_inner();
@@ -101,7 +102,7 @@ async fn write_and_read(channel: Channel, number: usize) -> Result<(), tonic::St
 }
 
 /// Returns the status with the health of the members, from the first replica that hears of it from a raft leader.
-pub(super) async fn health(dialer: Dialer, nodes: Vec<u64>) -> Option<v1::StatusResponse> {
+pub(crate) async fn health(dialer: Dialer, nodes: Vec<u64>) -> Option<v1::StatusResponse> {
     for node in nodes {
         let mut cluster = ClusterServiceClient::new(channel(&dialer, node));
         let request = v1::StatusRequest { include_health: true, include_state_hash: false };

@@ -29,7 +29,7 @@ pub(crate) const PAUSE_UNSERVED: &str = "pause-unserved";
 pub(crate) const PAUSE_RENEWAL: &str = "pause-renewal";
 
 /// Returns the time within which a core with this round trip must serve.
-pub(super) fn bound(round_trip: Duration) -> u64 {
+pub(crate) fn bound(round_trip: Duration) -> u64 {
     nanoseconds(Duration::from_secs(10) + 20 * round_trip)
 }
 
@@ -55,7 +55,7 @@ pub(super) fn wrong_readiness(probes: &[Probe], node: u64, time: &Range<u64>) ->
     (2 * wrong.len() > own.len()).then(|| format!("n{node} {how} in {} of {} probes", wrong.len(), own.len()))
 }
 
-pub(super) fn is_healthy(member: &Member) -> bool {
+pub(crate) fn is_healthy(member: &Member) -> bool {
     member.health.as_ref().is_some_and(|health| health.problem.is_empty())
 }
 

@@ -9,7 +9,7 @@
 //! 5. All faults end. Every member must become healthy, and more candidates must take over. The run then ends as one of
 //!    the safety mode does.
 
-mod calls;
+pub(crate) mod calls;
 mod elections;
 pub(crate) mod judge;
 mod lasting;

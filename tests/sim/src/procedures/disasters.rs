@@ -1,0 +1,184 @@
+//! The procedures that create a cluster: docs/operations/install.md and disaster-recovery.md.
+//!
+//! `tenured restore` and `tenured recover` are the product's own code, on the simulated disk and clock.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use rand::{
+    Rng as _,
+    seq::{IndexedRandom as _, SliceRandom as _},
+};
+use tenure_proto::v1::{InitRequest, cluster_service_client::ClusterServiceClient};
+use tenure_server::recovery::{Host, Survivors};
+use tokio::time::timeout;
+use turmoil::net::TcpStream;
+
+use super::{
+    MACHINES, NEWEST,
+    operator::{Member, Operator},
+};
+use crate::{
+    replica::{Machine, Setup},
+    world::Stop,
+};
+
+/// A little more than the longest duration of the users' leases.
+const LONGEST_DURATION: Duration = Duration::from_millis(2_600);
+/// The error of a wall clock that is wrong at the first bootstrap.
+const DAY_MS: i64 = 86_400_000;
+const INIT_TIMEOUT: Duration = Duration::from_secs(6);
+
+fn host(machine: &Machine) -> Host {
+    Host { disk: Arc::new(machine.disk.clone()), clock: Arc::new(machine.clock.clone()) }
+}
+
+impl Operator {
+    /// Installs the first cluster. Some have the configuration of older guides, or a clock that is corrected afterwards.
+    pub(super) fn install(&mut self) -> Result<(), Stop> {
+        let error_ms = if self.rng.random_bool(0.4) { DAY_MS } else { 0 };
+        self.move_wall_clocks(error_ms);
+        let bootstrap = self.rng.random_bool(0.25);
+        let ids = self.configure_founders(bootstrap);
+        self.note(&format!("Install {ids:?} with bootstrap = {bootstrap}, and clocks {error_ms} ms ahead"));
+        self.allow_faults();
+        ids.iter().for_each(|id| self.start(*id));
+        if !bootstrap {
+            self.init()?;
+        }
+        self.covered(if bootstrap { "bootstrapped by configuration" } else { "bootstrapped by init" });
+        self.insist("write to the new cluster", |operator| operator.probe(&ids))?;
+        self.move_wall_clocks(-error_ms);
+        self.settle()
+    }
+
+    fn move_wall_clocks(&self, by_ms: i64) {
+        for machine in &self.world.machines {
+            machine.clock.jump(self.world.now(), [Duration::ZERO; 2], by_ms);
+        }
+    }
+
+    /// Chooses the initial members, and lists them in their configurations.
+    fn configure_founders(&mut self, bootstrap: bool) -> Vec<u64> {
+        let ids: Vec<u64> = (1..=[1, 3, 5][self.rng.random_range(0..3)]).collect();
+        for id in &ids {
+            self.machine(*id).setup.replace(Setup { members: self.addresses(&ids), bootstrap });
+        }
+        self.members = ids.iter().map(|id| Member { id: *id, is_voter: true }).collect();
+        ids
+    }
+
+    fn addresses(&self, ids: &[u64]) -> Vec<(u64, String)> {
+        ids.iter().map(|id| (*id, self.machine(*id).peer_address())).collect()
+    }
+
+    /// Repeats `tenure cluster init` at any replica until it succeeds.
+    fn init(&mut self) -> Result<(), Stop> {
+        self.insist("bootstrap the cluster", |operator| {
+            let response = operator.call(&operator.present(), INIT_TIMEOUT, async |channel| {
+                ClusterServiceClient::new(channel).init(InitRequest {}).await
+            })?;
+            Ok(response.map(drop).map_err(|status| status.to_string()))
+        })
+    }
+
+    /// Stops every replica, and destroys the data of all members but the survivors.
+    fn lose_cluster(&mut self, survivors: &[u64]) {
+        let unused = self.unused_ids();
+        for id in 1..=MACHINES {
+            if survivors.contains(&id) {
+                self.stop(id);
+            } else if unused.contains(&id) {
+                self.keep_volume(id);
+            } else {
+                self.empty(id);
+            }
+        }
+        self.absent = None;
+    }
+
+    /// Restores any earlier backup, also one that is older than the last restored one.
+    pub(super) fn restore(&mut self) -> Result<(), Stop> {
+        self.lose_cluster(&[]);
+        self.world.committed.durability.retire_cluster();
+        let backup = Arc::clone(self.backups.choose(&mut self.rng).expect("each procedure ends with a backup"));
+        let ids = self.configure_founders(false);
+        let count = self.rng.random_range(1..=ids.len().min(2));
+        for id in ids.choose_multiple(&mut self.rng, count).copied().collect::<Vec<_>>() {
+            self.insist(&format!("restore on n{id}"), |operator| {
+                let machine = operator.machine(id);
+                let backup = Arc::clone(&backup);
+                let prepared = operator.run(async move {
+                    let host = host(&machine);
+                    let dir = Path::new("/backups");
+                    host.disk.create_dir_all(dir)?;
+                    host.write_backup(dir, "prod.backup", &backup.0, &backup.1)?;
+                    host.restore(&dir.join("prod.backup"), &machine.data_dir(), false)
+                })?;
+                if prepared.as_ref().is_ok_and(|prepared| prepared.token_warning.is_some()) {
+                    operator.covered("restored with the counter ahead");
+                }
+                Ok(prepared.map(drop).map_err(|error| format!("{error:#}")))
+            })?;
+        }
+        // The quarantine does not cover leases that were granted after the backup.
+        self.wait(LONGEST_DURATION)?;
+        ids.iter().for_each(|id| self.start(*id));
+        self.init()?;
+        self.covered("restored");
+        Ok(())
+    }
+
+    /// Recovers from some members, and adds some of the lost ones again with their old configurations.
+    pub(super) fn recover(&mut self) -> Result<(), Stop> {
+        let voters = self.voters();
+        let mut lost = self.present();
+        lost.shuffle(&mut self.rng);
+        let mut survivors = lost.split_off(lost.len() - self.rng.random_range(1..=lost.len().min(2)));
+        if let Some(absent) = self.absent.filter(|_| self.rng.random_bool(0.8)) {
+            survivors.push(absent);
+            self.covered("recovered with an absent survivor");
+        }
+        self.note(&format!("{survivors:?} survive"));
+        self.lose_cluster(&survivors);
+        let ends = survivors.iter().filter_map(|id| self.machine(*id).disk.log_end());
+        let newest_clock = ends.map(|end| self.world.committed.lease_clock_at(end)).max();
+        self.world.committed.durability.retire_cluster();
+
+        for id in &survivors {
+            self.machine(*id).setup.borrow_mut().members = self.addresses(&survivors);
+            self.insist(&format!("recover n{id}"), |operator| {
+                let recovered = operator.run(recover_directory(operator.machine(*id), survivors.clone()))?;
+                Ok(recovered.map_err(|error| format!("{error:#}")))
+            })?;
+        }
+        // A quorum has every acknowledged grant, so the quarantine alone has to protect the holders.
+        if 2 * survivors.iter().filter(|id| voters.contains(id)).count() <= voters.len() {
+            self.wait(LONGEST_DURATION)?;
+        }
+        self.members = survivors.iter().map(|id| Member { id: *id, is_voter: true }).collect();
+        survivors.iter().for_each(|id| self.start(*id));
+        // The lost machines may come up empty at any time, and must wait to be added.
+        lost.iter().for_each(|id| self.start(*id));
+        self.insist("write to the recovered cluster", |operator| operator.probe(&survivors))?;
+        let clock = self.world.committed.restored_clock();
+        if clock < newest_clock {
+            return Err(self.violated(NEWEST, format!("the lease clock begins at {clock:?}, before {newest_clock:?}")));
+        }
+        self.covered(if survivors.len() > 1 { "recovered from several survivors" } else { "recovered" });
+        for id in lost.into_iter().take(self.rng.random_range(0..=2)) {
+            self.add(Member { id, is_voter: true })?;
+        }
+        Ok(())
+    }
+}
+
+/// Does what `tenured recover --config FILE --survivors IDS` does.
+async fn recover_directory(machine: Machine, survivors: Vec<u64>) -> anyhow::Result<()> {
+    let configured = machine.setup.borrow().members.clone();
+    let mut read = Survivors::open(host(&machine), &[machine.data_dir()], &configured)?;
+    for (id, address) in read.other_voters() {
+        let connected = timeout(Duration::from_secs(2), TcpStream::connect(address)).await;
+        read.record_response(id, Ok(matches!(connected, Ok(Ok(_)))));
+    }
+    read.recover(&survivors, false).map(drop)
+}
