@@ -95,9 +95,9 @@ pub(crate) fn date(unix_ms: u64) -> String {
 
 /// Returns the number from which a cluster counts that is bootstrapped now, from a backup of the time `taken_ms`.
 ///
-/// Every counter advances by less than [`PER_MS`] in a millisecond (guarantee G2). So a counter that is not ahead of the
-/// wall clock stays behind it, and starting at the clock is safe. A counter that is ahead, because of a wrong clock, is
-/// never further ahead later, and the new one starts with the same lead.
+/// Every counter advances by less than [`PER_MS`] in a millisecond (guarantee G2). So a counter that is not ahead of
+/// the wall clock stays behind it, and starting at the clock is safe. A counter that is ahead, because of a wrong
+/// clock, is never further ahead later, and the new one starts with the same lead.
 ///
 /// That lead shrinks over time, so a newer backup would start lower than an older backup that was restored before it.
 /// Rounding up to a power of two gives both the same lead, unless it has fallen below a power of two between them.
@@ -122,16 +122,19 @@ fn lead_of(revision: u64, taken_ms: u64) -> u64 {
 
 /// Returns a warning if the wall clock cannot order the tokens of several clusters that come from one original.
 pub(crate) fn token_warning(revision: u64, taken_ms: u64) -> Option<String> {
-    let seconds = lead_of(revision, taken_ms) / PER_MS / 1_000;
-    (seconds > 0).then(|| {
-        format!(
-            "the token counter in this state is {} ahead of the wall clock, so a clock was wrong at a bootstrap or \
-             when the state was saved. New tokens will be larger than those of the saved cluster. But if you restore \
-             or recover that cluster more than once, from different states, tokens can fall. In that case, check that \
-             the first new token is larger than the tokens that your resources have seen",
-            tenure_text::duration::age(seconds)
-        )
-    })
+    let lead = lead_of(revision, taken_ms);
+    if lead < 1_000 * PER_MS {
+        return None;
+    }
+    let rounded_seconds = lead.next_power_of_two().div_ceil(1_000 * PER_MS);
+    Some(format!(
+        "the token counter in this state is ahead of the wall clock, so a clock was wrong at a bootstrap or when the \
+         state was saved. New tokens will be larger than those of the saved cluster, and {} ahead of the clock. If you \
+         have already restored another state of that cluster, or do so within that time, tokens can fall, possibly \
+         without another warning. In that case, check that the first new token is larger than the tokens that your \
+         resources have seen",
+        tenure_text::duration::age(rounded_seconds)
+    ))
 }
 
 /// The backup that `tenured restore` or `tenured recover` has left in a data directory.

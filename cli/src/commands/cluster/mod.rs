@@ -12,7 +12,7 @@ use serde::Serialize;
 use tenure_client::{
     Client,
     v1::{
-        AddMemberRequest, InitRequest, Member, RemoveMemberRequest, StatusRequest, StatusResponse,
+        AddMemberRequest, InitRequest, InitResponse, Member, RemoveMemberRequest, StatusRequest, StatusResponse,
         TransferLeaderRequest, member::Role,
     },
 };
@@ -35,6 +35,8 @@ use crate::{
 const MEMBER: &[&str] = &["NODE", "ROLE", "RAFT-LEADER", "REACHABLE", "MATCHED", "CLIENT", "PEER"];
 const MEMBER_WIDE: &[&str] =
     &["NODE", "ROLE", "RAFT-LEADER", "REACHABLE", "MATCHED", "CLIENT", "PEER", "HTTP", "REPLICA"];
+const WHY_NO_CLUSTER: &str = "its log says why. If it has run before, check that its volume is mounted. \
+    A new cluster needs `tenure cluster init`";
 /// The time between two looks at the progress of a new member.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of looks after which a new member that can be reached is a learner.
@@ -162,15 +164,21 @@ async fn init(client: &Client, printer: Printer) -> Result<(), Failed> {
     struct Bootstrapped {
         cluster_id: String,
         created: bool,
+        restored_from: String,
         members: Vec<MemberView>,
     }
     let response = client.raw().init(InitRequest {}).await?;
     let cluster_id = response.header.unwrap_or_default().cluster_id;
     if printer.is_document() {
         let members = response.members.iter().map(MemberView::from).collect();
-        return printer.document(&Bootstrapped { cluster_id, created: response.created, members });
+        let InitResponse { created, restored_from, .. } = response;
+        return printer.document(&Bootstrapped { cluster_id, created, restored_from, members });
     }
-    let outcome = if response.created { "bootstrapped" } else { "already exists: nothing was changed" };
+    let outcome = match (response.created, response.restored_from.as_str()) {
+        (false, _) => "already exists: nothing was changed".to_owned(),
+        (true, "") => "bootstrapped without leases".to_owned(),
+        (true, old) => format!("bootstrapped with the leases of cluster {}", shown(old)),
+    };
     changed(printer, &response.members, &format!("cluster {} {outcome}", shown(&cluster_id)))
 }
 
@@ -191,7 +199,7 @@ fn status(printer: Printer, status: &StatusResponse, table_only: bool) -> Result
     let header = status.header.clone().unwrap_or_default();
     if status.members.is_empty() {
         note(&format!(
-            "warning: node {} belongs to no cluster yet, and grants no lease: its log says why",
+            "warning: node {} belongs to no cluster yet, and grants no lease: {WHY_NO_CLUSTER}",
             header.served_by
         ));
     }

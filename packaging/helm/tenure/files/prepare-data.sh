@@ -10,6 +10,18 @@ new_cluster_serves() { serving=$(cluster_at "$(service)") && [ "$serving" != "$R
 # An earlier attempt may have prepared the directory from another backup.
 clear_directory() { if has_old_data || is_prepared; then set_aside replaced; fi; }
 
+# A survivor that was down while another one joined needs its address. Images before 0.1.6 have no --config.
+recover() {
+    tenured recover --data-dir "$data" "$@" && return
+    list=/var/lib/tenure/survivors.toml
+    printf 'node_id = %s\ndata_dir = "%s"\n' "${POD_NAME##*-}" "$data" >"$list"
+    for other in $SURVIVORS; do
+        [ "$other" = "${POD_NAME##*-}" ] ||
+            printf '[[members]]\nnode_id = %s\npeer = "%s:7401"\n' "$other" "$(host "$other")" >>"$list"
+    done
+    tenured recover --config "$list" "$@"
+}
+
 # Kubernetes restarts this container when the attempts run out.
 retry() {
     attempts=60
@@ -34,7 +46,7 @@ elif is_prepared && has "$SURVIVORS" "${POD_NAME##*-}"; then
 elif has_old_data && has "$SURVIVORS" "${POD_NAME##*-}"; then
     # The command fails until the other old pods have stopped.
     for id in $SURVIVORS; do set -- "$@" --survivors "$id"; done
-    retry tenured recover --data-dir "$data" "$@"
+    retry recover "$@"
 else
     echo "Waiting for the recovered cluster. If replicas $SURVIVORS have no data, restore a backup instead."
     retry new_cluster_serves

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use super::{ReplicaParts, Service, access::permissions_of, backup, call_timeout, status, submit, validate};
 use crate::{
     api::access::{Access, Need, Verb},
-    cluster::members::Survey,
+    cluster::members::{Init, Survey},
     replica::applied::{AppliedState, Progress},
     storage::{
         disk::{BlockingWorkLost, run_blocking},
@@ -218,12 +218,16 @@ impl ClusterService for Cluster {
     }
 
     async fn init(&self, request: Request<v1::InitRequest>) -> Result<Response<v1::InitResponse>, Status> {
-        let created = self.0.parts.members.init(call_timeout(request.metadata())).await;
-        let created = created.map_err(|error| status::membership(&error))?;
-        if created {
+        let outcome = self.0.parts.members.init(call_timeout(request.metadata())).await;
+        let outcome = outcome.map_err(|error| status::membership(&error))?;
+        let members = self.members(None).await.0;
+        let mut response = v1::InitResponse { header: self.0.header(), members, ..Default::default() };
+        if let Init::Created { restored_from } = outcome {
             permissions_of(&request).record_change(&of_cluster(Verb::Members), "CLUSTER_BOOTSTRAPPED", |_| {});
+            response.created = true;
+            response.restored_from = restored_from;
         }
-        Ok(Response::new(v1::InitResponse { header: self.0.header(), members: self.members(None).await.0, created }))
+        Ok(Response::new(response))
     }
 
     async fn add_member(

@@ -29,7 +29,7 @@ pub(super) enum Verdict {
     /// it as a member.
     Join(String),
     /// The call is refused, because this replica is empty, and the cluster knows its node id with another replica id.
-    NotThatReplica(String),
+    NotThatReplica { cluster: String, why: String },
     /// The call is refused.
     Refuse(String),
 }
@@ -90,12 +90,13 @@ pub(super) fn check(metadata: &MetadataMap, identity: &Identity, known: &RaftLea
         return Verdict::Refuse(format!("this is node {id}, not node {}: the address on record is wrong", to.0));
     }
     if to.1 != replica && identity.cluster_id().is_none() {
-        return Verdict::NotThatReplica(format!(
+        let why = format!(
             "node {id} has an empty data directory, but the cluster knows it with the data directory {}. Is its volume \
              mounted? If not, stop the replica, mount the volume, and start it again. If the data is lost, remove \
              member {id} and add it anew",
             to.1
-        ));
+        );
+        return Verdict::NotThatReplica { cluster: cluster.to_owned(), why };
     }
     // Either side may have missed a replacement, so neither of the next two messages advises removing a member.
     if to.1 != replica {
@@ -161,7 +162,7 @@ impl From<Verdict> for Result<(), Status> {
     fn from(verdict: Verdict) -> Self {
         match verdict {
             Verdict::Serve | Verdict::Join(_) => Ok(()),
-            Verdict::NotThatReplica(why) | Verdict::Refuse(why) => Err(Status::failed_precondition(why)),
+            Verdict::NotThatReplica { why, .. } | Verdict::Refuse(why) => Err(Status::failed_precondition(why)),
         }
     }
 }

@@ -184,8 +184,13 @@ impl PeerService {
             check::Verdict::Join(cluster) => {
                 self.identity.join(cluster).await.map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
             }
-            check::Verdict::NotThatReplica(why) if !self.refusal_logged.swap(true, Ordering::Relaxed) => {
-                tracing::error!(why, "not serving as this member")
+            check::Verdict::NotThatReplica { cluster, why } => {
+                if let Some(members) = &self.members {
+                    members.note_expected_by(cluster);
+                }
+                if !self.refusal_logged.swap(true, Ordering::Relaxed) {
+                    tracing::error!(why, "not serving as this member");
+                }
             }
             _ => {}
         }
@@ -399,8 +404,7 @@ impl peer_service_server::PeerService for PeerService {
             restored: self.own.restored.clone(),
             is_unconfirmed: self.consensus.is_unconfirmed(),
             process_id: self.members.as_ref().map_or(0, Members::process_id),
-            would_bootstrap: self.members.as_ref().is_some_and(Members::would_bootstrap),
-            is_init_requested: self.members.as_ref().is_some_and(Members::is_init_requested),
+            ..self.members.as_ref().map(Members::bootstrap_facts).unwrap_or_default()
         }))
     }
 }

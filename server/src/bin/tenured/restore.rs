@@ -41,8 +41,8 @@ pub(crate) fn restore(args: Restore) -> anyhow::Result<()> {
     let prepared = Host::system().restore(local, &data_dir, args.quarantine.no_quarantine)?;
     outln!("restored to {}: {}\n", data_dir.display(), prepared.description);
     outln!(
-        "Start this replica, and the other members with empty data directories. Then run `tenure cluster init`, unless\n\
-         they have bootstrap = true."
+        "Start this replica, and the other members with empty data directories. Then run `tenure cluster init`,\n\
+         unless they have bootstrap = true."
     );
     explain_holds(&args.quarantine);
     warn(prepared.token_warning);

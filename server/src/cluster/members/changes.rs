@@ -106,7 +106,8 @@ impl Members {
             }
             Some(_) => {
                 return Err(MembershipError::Refused(format!(
-                    "node {id} is a member with another data directory than the one at {address}. If its volume is not mounted there, mount it. Otherwise, remove the member first, then add it anew"
+                    "node {id} is a member with another data directory than the one at {address}. If its volume is \
+                     not mounted there, mount it. Otherwise, remove the member first, then add it anew"
                 )));
             }
             None if hello.cluster_id.is_empty() => {}
@@ -200,8 +201,11 @@ impl Members {
     /// removed hands over first, and its successor removes it.
     async fn remove_member(&self, id: u64) -> Result<(), MembershipError> {
         let was_member = self.current()?.contains_key(&id);
-        // Even "not a member" has to wait. The operator then deletes the replica's data, and an earlier attempt to remove
-        // it may not be committed yet.
+        if !was_member && bug!("bug_removal_reported_early") {
+            return Err(MembershipError::NotAMember(id));
+        }
+        // Even "not a member" has to wait. The operator then deletes the replica's data, and an earlier attempt to
+        // remove it may not be committed yet.
         let _turn = self.turn_to_change().await?;
         let members = self.current()?;
         let Some(member) = members.get(&id) else {
@@ -247,7 +251,8 @@ impl Members {
             index = self.consensus.commit_blank() => index?,
             () = &mut deadline => {
                 return Err(MembershipError::Refused(format!(
-                    "nothing was changed, because the voters did not commit a write within {patience:?}: `tenure cluster health` shows which of them to repair"
+                    "nothing was changed, because the voters did not commit a write within {patience:?}: \
+                     `tenure cluster health` shows which of them to repair"
                 )));
             }
         };

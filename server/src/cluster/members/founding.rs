@@ -4,8 +4,9 @@
 //! `tenure cluster init`, `tenured recover`, or `bootstrap = true`, which repeats it at every start. A replica that is
 //! empty beside an existing cluster never bootstraps another one, and its log says how to add it.
 //!
-//! A restore is a bootstrap too. A replica that `tenured restore` or `tenured recover` has prepared counts as empty, and
-//! the one with the newest state bootstraps the cluster with it. So several prepared replicas never make several clusters.
+//! A restore is a bootstrap too. A replica that `tenured restore` or `tenured recover` has prepared counts as empty,
+//! and the one with the newest state bootstraps the cluster with it. So several prepared replicas never make several
+//! clusters.
 
 use std::collections::BTreeMap;
 
@@ -28,10 +29,11 @@ use crate::{
     storage::backup_file::Restored,
 };
 
-/// The number of polls after which an empty replica says what the operator can do. Before that, the cluster may just have
-/// been bootstrapped, and be about to call this replica.
+/// The number of polls after which an empty replica says what the operator can do. Before that, the cluster may just
+/// have been bootstrapped, and be about to call this replica.
 const POLLS_BEFORE_ADVICE: u32 = 6;
-/// The beginning of all advice for an empty replica. Replacing a member or bootstrapping would lose data that is intact.
+/// The beginning of all advice for an empty replica. Replacing a member or bootstrapping would lose data that is
+/// intact.
 const IS_VOLUME_MOUNTED: &str = "this data directory is empty. If the replica has run before, is its volume mounted?";
 
 impl Members {
@@ -70,8 +72,8 @@ impl Members {
         if !members.iter().any(|(id, _)| *id == own_id) {
             anyhow::ensure!(
                 restored.is_none() && !is_standing_request,
-                "this replica (node {own_id}) is prepared to bootstrap a cluster, but is not one of its initial members: \
-                 list every member of the new cluster in [[members]]"
+                "this replica (node {own_id}) is prepared to bootstrap a cluster, but is not one of its initial \
+                 members: list every member of the new cluster in [[members]]"
             );
             tracing::info!(node = own_id, "waiting to be added as a member: {IS_VOLUME_MOUNTED}");
             return std::future::pending().await;
@@ -83,15 +85,18 @@ impl Members {
             let others = members.iter().filter(|(id, _)| *id != own_id);
             let calls = others.map(async |(id, address)| (*id, address, self.call(*id, address).await));
             let responses = join_all(calls).await;
-            let own_state = restored.map(|restored| restored.head.clone());
-            let mut roll_call = RollCall::new(own_id, own_state, is_standing_request || self.is_init_requested());
+            let own = HelloResponse { restored: restored.map(|it| it.head.clone()), ..self.bootstrap_facts() };
+            let mut roll_call = RollCall::new(own, is_standing_request);
             for (id, address, response) in responses {
                 roll_call.record(id, address, response);
             }
             let step = roll_call.next_step()?;
             *self.init.obstacle.lock() = self.obstacle(&step);
+            if let Some(cluster_id) = roll_call.restored_from() {
+                *self.init.restored_from.lock() = cluster_id;
+            }
             if step == Step::Bootstrap {
-                return self.found(roll_call.empty, restored, fresh_cluster_id).await;
+                return self.found(roll_call.others, restored, fresh_cluster_id).await;
             }
             self.log_wait(&step, polls % POLLS_PER_LOG_LINE, restored.is_some());
             polls = polls.wrapping_add(1);
@@ -104,6 +109,7 @@ impl Members {
         match step {
             Step::WaitToBeAdded(members) => Some(self.how_to_join(members)),
             Step::WaitForMembers(missing) => Some(format!("it needs every initial member, and lacks {missing}")),
+            Step::Conflict(conflict) => Some(conflict.clone()),
             Step::WaitForInit | Step::WaitForFounder | Step::Bootstrap => None,
         }
     }
@@ -112,8 +118,8 @@ impl Members {
         let own_id = self.consensus.node_id();
         format!(
             "nodes {members:?} already belong to a cluster, and {IS_VOLUME_MOUNTED} If it is meant to be empty, run \
-             `tenure cluster add-member {own_id} {}`. If `tenure cluster status` still lists node {own_id}, remove that \
-             member first",
+             `tenure cluster add-member {own_id} {}`. If `tenure cluster status` still lists node {own_id}, remove \
+             that member first",
             tenure_text::shell::quote(&self.advertise.peer)
         )
     }
@@ -130,13 +136,16 @@ impl Members {
             Step::WaitForMembers(missing) if poll == 0 => {
                 tracing::info!(node, missing, "waiting for every initial member: {IS_VOLUME_MOUNTED}");
             }
-            Step::WaitForInit if poll == 0 && is_restored => {
+            Step::Conflict(conflict) if poll == POLLS_BEFORE_ADVICE => {
+                tracing::warn!(node, "waiting to be added, and cannot be bootstrapped: {conflict}");
+            }
+            Step::WaitForInit if poll == POLLS_BEFORE_ADVICE && is_restored => {
                 tracing::info!(
                     node,
                     "waiting for `tenure cluster init` to bootstrap a cluster from the restored backup"
                 );
             }
-            Step::WaitForInit if poll == 0 => tracing::info!(
+            Step::WaitForInit if poll == POLLS_BEFORE_ADVICE => tracing::info!(
                 node,
                 "waiting to be added or bootstrapped: {IS_VOLUME_MOUNTED} To create a new cluster, run \
                  `tenure cluster init`"

@@ -1,10 +1,10 @@
 //! The members of the cluster: founding, adding, promoting, removing, replacing.
 //!
 //! Every replica takes such a change and brings it to the raft leader, which alone can make it (`changes.rs`).
-//! `founding.rs` bootstraps a cluster, as `roll_call.rs` decides and `init.rs` requests. `own_membership.rs` and `addresses.rs` keep what the cluster and this replica know of
-//! each other true. `vitals.rs` gathers facts about the members, `health.rs` and `progress.rs` judge them, and
-//! `autopilot.rs` and `desertion.rs` act on that. `under_way.rs` finishes what was interrupted, and `survey.rs` tells
-//! their versions.
+//! `founding.rs` bootstraps a cluster, as `roll_call.rs` decides and `init.rs` requests. `own_membership.rs` and
+//! `addresses.rs` keep what the cluster and this replica know of each other true. `vitals.rs` gathers facts about the
+//! members, `health.rs` and `progress.rs` judge them, and `autopilot.rs` and `desertion.rs` act on that. `under_way.rs`
+//! finishes what was interrupted, and `survey.rs` tells their versions.
 
 mod addresses;
 mod autopilot;
@@ -30,7 +30,7 @@ use tenure_proto::peer::v1::{
     change_members_request::Change,
 };
 
-pub(crate) use self::{error::MembershipError, first_release::answer_for, survey::Survey};
+pub(crate) use self::{error::MembershipError, first_release::answer_for, init::Init, survey::Survey};
 use crate::{
     base::{
         backoff::{Backoff, RETRY_DELAY},
@@ -141,10 +141,6 @@ impl Members {
 
     pub(crate) fn process_id(&self) -> u64 {
         self.process_id
-    }
-
-    pub(crate) fn would_bootstrap(&self) -> bool {
-        self.would_bootstrap
     }
 
     /// Returns what makes no member unhealthy, but would cost leases after the next failure.

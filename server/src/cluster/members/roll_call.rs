@@ -1,4 +1,5 @@
-//! Decides from the responses of the initial members whether this replica bootstraps the cluster. Nothing here does I/O.
+//! Decides from the responses of the initial members whether this replica bootstraps the cluster. Nothing here does
+//! I/O.
 
 use std::{
     cmp::Reverse,
@@ -18,16 +19,16 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct RollCall {
     own_id: u64,
-    /// The other replicas that belong to no cluster.
-    pub(super) empty: BTreeMap<u64, Node>,
+    /// True if `bootstrap = true` or a recovery requests the bootstrap, so that no `tenure cluster init` is needed.
+    is_standing_request: bool,
+    /// The replicas that belong to no cluster, including this one.
+    empty: BTreeMap<u64, HelloResponse>,
+    /// The other ones of them, as the membership records them.
+    pub(super) others: BTreeMap<u64, Node>,
     /// Descriptions of the members that did not respond as expected.
     missing: Vec<String>,
     /// The node ids of the replicas that belong to a cluster.
     in_cluster: Vec<u64>,
-    /// The states that a restore or recovery has prepared, including this replica's.
-    restored: BTreeMap<u64, BackupHead>,
-    /// True if an operator or the configuration has requested the bootstrap.
-    is_requested: bool,
 }
 
 /// The next step of an initial member that belongs to no cluster.
@@ -37,20 +38,23 @@ pub(super) enum Step {
     WaitToBeAdded(Vec<u64>),
     /// The text says which initial members are missing, and why.
     WaitForMembers(String),
+    /// The text says why `tenure cluster init` would not be safe.
+    Conflict(String),
     WaitForInit,
     WaitForFounder,
     Bootstrap,
 }
 
 impl RollCall {
-    pub(super) fn new(own_id: u64, restored: Option<BackupHead>, is_requested: bool) -> Self {
+    /// Begins with the facts of this replica.
+    pub(super) fn new(own: HelloResponse, is_standing_request: bool) -> Self {
         Self {
-            own_id,
-            empty: BTreeMap::new(),
+            own_id: own.node_id,
+            is_standing_request,
+            empty: BTreeMap::from([(own.node_id, own)]),
+            others: BTreeMap::new(),
             missing: Vec::new(),
             in_cluster: Vec::new(),
-            restored: restored.map(|head| (own_id, head)).into_iter().collect(),
-            is_requested,
         }
     }
 
@@ -64,12 +68,11 @@ impl RollCall {
                 "it runs an older tenured: upgrade it".to_owned()
             }
             Ok(hello) if hello.cluster_id.is_empty() => {
-                self.is_requested |= hello.is_init_requested;
-                self.empty.insert(id, node_of(&hello, address));
-                self.restored.extend(hello.restored.map(|head| (id, head)));
+                self.others.insert(id, node_of(&hello, address));
+                self.empty.insert(id, hello);
                 return;
             }
-            Ok(hello) if self.restored.contains_key(&self.own_id) => format!(
+            Ok(hello) if self.empty[&self.own_id].restored.is_some() => format!(
                 "it belongs to cluster {}: unless that is the new one, stop it, and recover or empty its data directory",
                 hello.cluster_id
             ),
@@ -81,7 +84,7 @@ impl RollCall {
     /// Returns the next step. Every initial member chooses the same founder, so only one cluster is bootstrapped.
     ///
     /// # Errors
-    /// The members were prepared for different clusters.
+    /// A standing request cannot be met, because the members were prepared for different clusters.
     pub(super) fn next_step(&self) -> anyhow::Result<Step> {
         if !self.in_cluster.is_empty() {
             return Ok(Step::WaitToBeAdded(self.in_cluster.clone()));
@@ -89,32 +92,75 @@ impl RollCall {
         if !self.missing.is_empty() {
             return Ok(Step::WaitForMembers(self.missing.join("; ")));
         }
-        if !self.is_requested && !bug!("bug_bootstraps_without_init") {
+        if self.is_standing_request || bug!("bug_bootstraps_without_init") {
+            if let Some(conflict) = self.different_plans() {
+                anyhow::bail!(conflict);
+            }
+        } else if let Some(conflict) =
+            self.running_cluster().or_else(|| self.different_lists()).or_else(|| self.different_plans())
+        {
+            return Ok(Step::Conflict(conflict));
+        } else if !self.empty.values().any(|hello| hello.is_init_requested) {
             return Ok(Step::WaitForInit);
         }
-        self.check_plans()?;
         // The founder has the newest state. Among equal ones, it has the lowest node id.
-        let ids = self.empty.keys().chain([&self.own_id]);
-        let founder = ids.max_by_key(|id| (self.restored.get(id).map(log_end), Reverse(**id)));
-        Ok(if founder == Some(&self.own_id) { Step::Bootstrap } else { Step::WaitForFounder })
+        let founder = self.empty.iter().max_by_key(|(id, hello)| (hello.restored.as_ref().map(log_end), Reverse(**id)));
+        Ok(if founder.is_some_and(|(id, _)| *id == self.own_id) { Step::Bootstrap } else { Step::WaitForFounder })
     }
 
-    fn check_plans(&self) -> anyhow::Result<()> {
-        let plans: BTreeSet<Plan<'_>> = self.restored.values().map(Plan::of).collect();
+    /// Returns the id of the cluster whose state the members have, or an empty text. `None`: not all of them are known.
+    pub(super) fn restored_from(&self) -> Option<String> {
+        let cluster_id = self.restored().next().map(|(_, head)| head.cluster_id.clone());
+        (self.missing.is_empty() && self.in_cluster.is_empty()).then(|| cluster_id.unwrap_or_default())
+    }
+
+    fn restored(&self) -> impl Iterator<Item = (u64, &BackupHead)> {
+        self.empty.iter().filter_map(|(id, hello)| Some((*id, hello.restored.as_ref()?)))
+    }
+
+    /// Describes a cluster that still runs, although none of its replicas is among the initial members.
+    fn running_cluster(&self) -> Option<String> {
+        let (id, hello) = self.empty.iter().find(|(_, hello)| !hello.expected_by_cluster.is_empty())?;
+        Some(format!(
+            "a replica of cluster {} is running, and expects node {id} to have its data. Is the volume of node {id} \
+             mounted? If the data is lost, replace that member. To replace the whole cluster, stop all of its replicas",
+            hello.expected_by_cluster
+        ))
+    }
+
+    /// Describes a member with another `[[members]]`. It would choose its founder among other replicas.
+    fn different_lists(&self) -> Option<String> {
+        let ids = |hello: &HelloResponse| BTreeSet::from_iter(hello.initial_members.iter().copied());
+        let own = ids(&self.empty[&self.own_id]);
+        let (id, hello) = self.empty.iter().find(|(_, hello)| ids(hello) != own)?;
+        if hello.initial_members.is_empty() {
+            return Some(format!(
+                "node {id} has no [[members]], or runs a release before 0.1.6: correct that, and restart it"
+            ));
+        }
+        Some(format!(
+            "node {} lists the nodes {own:?} in [[members]], but node {id} lists {:?}: give all of them the same list, \
+             and restart them",
+            self.own_id,
+            ids(hello)
+        ))
+    }
+
+    fn different_plans(&self) -> Option<String> {
+        let plans: BTreeSet<Plan<'_>> = self.restored().map(|(_, head)| Plan::of(head)).collect();
         if plans.len() < 2 {
-            return Ok(());
+            return None;
         }
         // Only the logs of one cluster can be compared.
-        let is_one_cluster = plans.first().map(|plan| plan.cluster_id) == plans.last().map(|plan| plan.cluster_id);
+        let is_one_cluster = plans.first()?.cluster_id == plans.last()?.cluster_id;
         let recency = |head: &BackupHead| (is_one_cluster.then(|| log_end(head)), head.wall_unix_ms);
-        let newest = self.restored.iter().max_by_key(|(id, head)| (recency(head), Reverse(**id)));
-        let described: Vec<String> = self.restored.iter().map(|(id, head)| describe(*id, head)).collect();
-        anyhow::bail!(
-            "the initial members were restored from different clusters, or with different options: {}. Node {} has the \
-             newest state. To use it, keep that data directory, and move the others away",
-            described.join("; "),
-            newest.map_or(self.own_id, |(id, _)| *id)
-        )
+        let (newest, _) = self.restored().max_by_key(|(id, head)| (recency(head), Reverse(*id)))?;
+        let described: Vec<String> = self.restored().map(|(id, head)| describe(id, head)).collect();
+        Some(format!(
+            "the initial members were restored from different clusters, or with different options: {}. Node {newest} \
+             has the newest state. To use it, keep that data directory, and move the others away",
+            described.join("; ")
+        ))
     }
 }
 
@@ -164,7 +210,11 @@ mod tests {
     use super::*;
 
     fn empty(node_id: u64) -> HelloResponse {
-        HelloResponse { node_id, supported_version: VERSION, ..HelloResponse::default() }
+        HelloResponse { node_id, supported_version: VERSION, initial_members: vec![1, 2], ..HelloResponse::default() }
+    }
+
+    fn requested(node_id: u64) -> HelloResponse {
+        HelloResponse { is_init_requested: true, ..empty(node_id) }
     }
 
     fn recovered(index: u64, survivors: &[(u64, &str)]) -> Option<BackupHead> {
@@ -180,36 +230,49 @@ mod tests {
         })
     }
 
-    fn step(mut roll_call: RollCall, other: HelloResponse) -> anyhow::Result<Step> {
+    fn step(own: HelloResponse, other: HelloResponse, is_standing_request: bool) -> anyhow::Result<Step> {
+        let mut roll_call = RollCall::new(own, is_standing_request);
         roll_call.record(other.node_id, "address", Ok(other));
         roll_call.next_step()
     }
 
     #[test]
     fn empty_members_bootstrap_only_on_request_and_at_the_lowest_node_id() {
-        let requested = |id| HelloResponse { is_init_requested: true, ..empty(id) };
-        assert_eq!(step(RollCall::new(1, None, false), empty(2)).unwrap(), Step::WaitForInit);
-        assert_eq!(step(RollCall::new(1, None, true), empty(2)).unwrap(), Step::Bootstrap);
-        assert_eq!(step(RollCall::new(1, None, false), requested(2)).unwrap(), Step::Bootstrap);
-        assert_eq!(step(RollCall::new(2, None, true), requested(1)).unwrap(), Step::WaitForFounder);
+        assert_eq!(step(empty(1), empty(2), false).unwrap(), Step::WaitForInit);
+        assert_eq!(step(empty(1), empty(2), true).unwrap(), Step::Bootstrap);
+        assert_eq!(step(empty(1), requested(2), false).unwrap(), Step::Bootstrap);
+        assert_eq!(step(requested(2), requested(1), false).unwrap(), Step::WaitForFounder);
         let member = HelloResponse { cluster_id: "old".into(), ..empty(2) };
-        assert_eq!(step(RollCall::new(1, None, true), member).unwrap(), Step::WaitToBeAdded(vec![2]));
+        assert_eq!(step(requested(1), member, true).unwrap(), Step::WaitToBeAdded(vec![2]));
+    }
+
+    #[test]
+    fn conflicts_prevent_init_but_do_not_change_a_standing_request() {
+        for (other, words) in [
+            (HelloResponse { initial_members: vec![1, 2, 3], ..empty(2) }, "node 2 lists {1, 2, 3}"),
+            (HelloResponse { initial_members: Vec::new(), ..empty(2) }, "node 2 has no [[members]]"),
+            (HelloResponse { expected_by_cluster: "old".into(), ..empty(2) }, "cluster old is running"),
+        ] {
+            let blocked = step(requested(1), other.clone(), false).unwrap();
+            assert!(matches!(&blocked, Step::Conflict(why) if why.contains(words)), "{blocked:?}");
+            assert_eq!(step(empty(1), other, true).unwrap(), Step::Bootstrap);
+        }
     }
 
     #[test]
     fn survivors_that_know_different_addresses_choose_the_newest_state() {
-        let older = recovered(10, &[(4, "a"), (5, "old")]);
-        let newer = recovered(11, &[(4, "a"), (5, "new")]);
-        let fifth = HelloResponse { restored: newer.clone(), ..empty(5) };
-        assert_eq!(step(RollCall::new(4, older.clone(), true), fifth).unwrap(), Step::WaitForFounder);
-        let fourth = HelloResponse { restored: older, ..empty(4) };
-        assert_eq!(step(RollCall::new(5, newer, true), fourth).unwrap(), Step::Bootstrap);
+        let older = HelloResponse { restored: recovered(10, &[(1, "a"), (2, "old")]), ..empty(1) };
+        let newer = HelloResponse { restored: recovered(11, &[(1, "a"), (2, "new")]), ..empty(2) };
+        assert_eq!(step(older.clone(), newer.clone(), true).unwrap(), Step::WaitForFounder);
+        assert_eq!(step(newer, older, true).unwrap(), Step::Bootstrap);
     }
 
     #[test]
-    fn different_survivor_lists_are_rejected_with_the_name_of_the_newest_state() {
-        let fifth = HelloResponse { restored: recovered(11, &[(3, "c"), (4, "a"), (5, "b")]), ..empty(5) };
-        let error = step(RollCall::new(4, recovered(10, &[(4, "a"), (5, "b")]), true), fifth).unwrap_err().to_string();
-        assert!(error.contains("survivors [3, 4, 5]") && error.contains("Node 5 has the newest state"), "{error}");
+    fn different_plans_are_rejected_with_the_name_of_the_newest_state() {
+        let older = HelloResponse { restored: recovered(10, &[(1, "a"), (2, "b")]), ..empty(1) };
+        let newer = HelloResponse { restored: recovered(11, &[(1, "a"), (2, "b"), (3, "c")]), ..empty(2) };
+        let error = step(older.clone(), newer.clone(), true).unwrap_err().to_string();
+        assert!(error.contains("survivors [1, 2, 3]") && error.contains("Node 2 has the newest state"), "{error}");
+        assert_eq!(step(older, newer, false).unwrap(), Step::Conflict(error));
     }
 }

@@ -64,8 +64,8 @@ struct Document {
     node_id: Spanned<u64>,
     /// The data directory. Every write waits for a disk sync, so a dedicated disk lowers latency. Required.
     data_dir: Spanned<PathBuf>,
-    /// Allows this replica to bootstrap a new cluster. That happens once, when all `members` are reachable and have no
-    /// data. Default: false.
+    /// Bootstraps a new cluster whenever all `members` are reachable and have no data, also after they have lost it. In
+    /// production, leave this off and run `tenure cluster init` once. Default: false.
     #[serde(default)]
     bootstrap: bool,
     /// Prevents this replica from becoming a voter. You cannot combine it with `bootstrap`. Default: false.
@@ -94,8 +94,8 @@ struct Document {
     /// The addresses that clients and other replicas use to reach this replica. Each defaults to its `listen` address,
     /// unless that is `0.0.0.0` or `[::]`.
     advertise: Option<AddressSection>,
-    /// The initial members of the cluster, including this replica. After bootstrap, the list is used to find members
-    /// whose addresses have changed.
+    /// The initial members of the cluster, including this replica. They wait for `tenure cluster init`, unless
+    /// `bootstrap` is set. After bootstrap, the list is used to find members whose addresses have changed.
     #[serde(default)]
     members: Vec<Spanned<MemberSection>>,
     /// Raft election timing. By default, it adapts to the measured round-trip time, up to 500 ms.

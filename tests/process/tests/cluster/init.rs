@@ -47,7 +47,7 @@ async fn empty_replicas_bootstrap_only_at_init_and_not_again_without_their_volum
 
     // Concurrent commands at two replicas create one cluster, although neither replica is the one that bootstraps it.
     let init = async |id| -> anyhow::Result<serde_json::Value> {
-        let output = eventually(async || tenure(&cluster, id, "cluster init -o json").await?.exited(0)).await?;
+        let output = tenure(&cluster, id, "cluster init -o json").await?.exited(0)?;
         Ok(serde_json::from_str(&output.out)?)
     };
     let (second, third) = tokio::try_join!(init(2), init(3))?;
@@ -103,6 +103,23 @@ async fn init_says_what_prevents_it_and_leaves_no_request_behind() -> anyhow::Re
     cluster.replica(1)?.log_with("Is its volume mounted?").await?;
     cluster.add_replica(3)?.spawn()?;
     rejects(&cluster, 3, "node 3 is not an initial member").await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sole_initial_member_without_its_volume_rejects_init_while_its_cluster_runs() -> anyhow::Result<()> {
+    let mut cluster = Cluster::one("init-grown").await?;
+    cluster.add_replica(2)?.spawn()?;
+    let add = format!("cluster add-member 2 {}", cluster.replica(2)?.peer_addr());
+    eventually(async || tenure(&cluster, 1, &add).await?.exited(0)).await?;
+    cluster.configure(&cluster.replicas[0], &[(1, cluster.replicas[0].peer_addr())], false)?;
+    let first = cluster.replica(1)?;
+    first.kill()?;
+    first.wipe()?;
+    first.spawn()?;
+    first.log_with("cannot be bootstrapped").await?;
+    let rejected = tenure(&cluster, 1, "cluster init --timeout 2s").await?.exited(1)?;
+    ensure!(rejected.err.contains("Is the volume of node 1 mounted?"), "{rejected:?}");
     cluster.passed()
 }
 

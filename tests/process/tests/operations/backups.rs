@@ -121,7 +121,7 @@ async fn newer_backup_restored_after_an_older_one_has_larger_tokens_despite_a_wr
         let restored = tenured(&cluster, &format!("restore {file} --config node-1.toml"), 0).await?;
         ensure!(restored.err.contains("warning: the token counter"), "{restored:?}");
         cluster.replicas[0].spawn()?;
-        eventually(async || tenure(&cluster, "cluster init", 0).await).await?;
+        says(&tenure(&cluster, "cluster init", 0).await?, "bootstrapped with the leases of cluster")?;
         tokens.push(granted(&cluster.replicas[0], "db", "me").await?.token);
         ensure!(cluster.api().get("default", "first").await?.holder == "tenure.dev/quarantine");
     }

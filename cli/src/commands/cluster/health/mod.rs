@@ -10,7 +10,7 @@ use tenure_client::{
     v1::{Member, MemberHealth, StatusRequest, StatusResponse, member::Role},
 };
 
-use super::{role, settings::FINISHED_VERSION};
+use super::{WHY_NO_CLUSTER, role, settings::FINISHED_VERSION};
 use crate::{
     base::{
         command,
@@ -37,7 +37,7 @@ impl Report {
         if status.members.is_empty() {
             let node = status.header.unwrap_or_default().served_by;
             return Err(Failed::Refused(format!(
-                "node {node} has answered, and belongs to no cluster yet: its log says why"
+                "node {node} has answered, and belongs to no cluster yet: {WHY_NO_CLUSTER}"
             )));
         }
         let status = first_release::complete(client, status).await;
