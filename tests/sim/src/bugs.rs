@@ -13,7 +13,7 @@ use crate::{
     mode::Mode,
     observer::TOKEN,
     plan::Work,
-    procedures::{CHANGE, FINISHES},
+    procedures::{CHANGE, FINISHES, REMOVED},
     replica::DIVERGED,
     reversions::REVERSION,
     run_state::RunState,
@@ -146,6 +146,7 @@ bugs! {
     "bug_newer_backup_starts_lower" "G2" "a restore keeps the exact lead of a counter that is ahead of the clock" Procedures(TOKEN, 200);
     "bug_rejects_replaced_candidate" "L3" "a voter that missed a replacement rejects the new member as candidate" Procedures(L3, 200);
     "bug_trusts_recent_contact" "L4" "a removal counts a voter that has just failed as running" Procedures(CHANGE, 200);
+    "bug_removal_reported_early" "L4" "a repeated removal finds no member before the first one is committed" Procedures(REMOVED, 200);
     "bug_survivors_compare_addresses" "L4" "survivors that know different addresses never form a cluster" Procedures(FINISHES, 200);
     "bug_results_before_version" "-" "a table of version 7 takes up the rules of version 8" LeaseTest("healing::table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_it");
 }

@@ -17,7 +17,7 @@ use std::{
 
 use parking_lot::Mutex;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
-use tenure_server::disk::{Disk, Expected, NewFile, OpenedLog};
+use tenure_server::disk::{Disk, EntryVisitor, Expected, NewFile, OpenedLog};
 use tokio::time::sleep;
 
 pub(crate) use self::volume::Volume;
@@ -50,6 +50,8 @@ struct State {
     /// Tells whether the disk runs work of [`Disk::offload`] at this moment.
     working: bool,
     vote: Watched,
+    /// See [`SimDisk::milestones`].
+    milestones: u64,
 }
 
 /// The state of a watch for the next vote.
@@ -120,6 +122,7 @@ impl SimDisk {
             fails: None,
             working: false,
             vote: Watched::No,
+            milestones: 0,
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
@@ -151,6 +154,11 @@ impl SimDisk {
     /// Returns the other node that the replica first voted for since the watch began. The vote may not be synced yet.
     pub(crate) fn voted_for(&self) -> Option<u64> {
         if let Watched::Voted(candidate) = self.state.lock().vote { Some(candidate) } else { None }
+    }
+
+    /// Counts the writes that are steps of a procedure: memberships, and renames of identities and snapshots.
+    pub(crate) fn milestones(&self) -> u64 {
+        self.state.lock().milestones
     }
 
     /// Returns the last entry of the newest snapshot that would survive any crash.
@@ -354,6 +362,7 @@ impl Disk for SimDisk {
         }
         let id = state.volume.names.remove(&normal(from)).ok_or_else(|| absent(from))?;
         state.volume.names.insert(normal(to), id);
+        state.milestones += 1;
         state.volume.read_owner(state.node);
         if let Some(owner) = &state.volume.owner
             && let Some(meta) = state.volume.snapshot_meta(&normal(to))
@@ -378,6 +387,10 @@ impl Disk for SimDisk {
     fn open_log(&self, dir: &Path, expected: Expected) -> anyhow::Result<OpenedLog> {
         self.create_dir_all(dir)?;
         log::open(self, expected)
+    }
+
+    fn read_log(&self, _data_dir: &Path, expected: Expected, each: &mut EntryVisitor<'_>) -> anyhow::Result<()> {
+        Ok(log::read(self, expected, each)?)
     }
 }
 

@@ -187,6 +187,18 @@ impl Durability {
         });
     }
 
+    /// Tells whether a node votes at the newest entry that a quorum has on disk.
+    pub(crate) fn is_durable_voter(&self, node: u64) -> bool {
+        let is_voter = |ledger: &mut Ledger| {
+            let mut entries = ledger.voters.iter().rev();
+            let newest = entries.find(|(at, voters)| {
+                is_quorum(&ledger.replicas_with(|log| log.entries.get(&at.index) == Some(at)), voters)
+            });
+            newest.is_some_and(|(_, voters)| voters.iter().flatten().any(|(id, _)| *id == node))
+        };
+        self.current_cluster().is_some_and(|cluster| self.with(&cluster, is_voter))
+    }
+
     /// Tells whether the newest entry of any log has a joint membership.
     pub(crate) fn has_appended_joint_membership(&self) -> bool {
         let is_joint = |ledger: &mut Ledger| ledger.voters.last_key_value().is_some_and(|(_, sets)| sets.len() > 1);

@@ -6,7 +6,8 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use rand::Rng as _;
 use tenure_proto::peer::v1::Membership;
 use tenure_server::disk::{
-    Expected, Flushed, Journal, LogHead, LogPosition, Mark, MarkedLog, Marks, OpenedLog, Record, SavedVote,
+    EntryVisitor, Expected, Flushed, Journal, LogHead, LogPosition, Mark, MarkedLog, Marks, OpenedLog, Record,
+    SavedVote,
 };
 use tokio::{sync::mpsc, time::sleep};
 
@@ -76,9 +77,13 @@ impl SimDisk {
 
     /// Returns the position at which the log ends.
     pub(crate) fn log_end(&self) -> Option<LogPosition> {
+        self.view().head.last
+    }
+
+    fn view(&self) -> View {
         let mut view = View::default();
         self.state.lock().volume.log.changes.iter().for_each(|change| view.take(change.clone()));
-        view.head.last
+        view
     }
 
     /// Returns the membership that was appended last, with its index.
@@ -88,6 +93,17 @@ impl SimDisk {
             _ => None,
         })
     }
+}
+
+/// Reads the entries after the snapshot without opening the log.
+pub(super) fn read(disk: &SimDisk, expected: Expected, each: &mut EntryVisitor<'_>) -> io::Result<()> {
+    let after = expected.snapshot_index.map_or(0, |index| index + 1);
+    for (at, record) in disk.view().entries.split_off(&after).into_values() {
+        if !each(at, record)? {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Opens the log. Everything that is in it counts as durable from then on.
@@ -187,6 +203,9 @@ impl SimJournal {
         }
         state.check_change(self.view.head.last, &change);
         state.may(Failure::Write)?;
+        if matches!(&change, Change::Append(_, record) if record.membership().is_some()) {
+            state.milestones += 1;
+        }
         state.volume.log.changes.push(change.clone());
         self.view.take(change);
         state.may(Failure::NextFile)?;

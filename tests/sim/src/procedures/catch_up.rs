@@ -60,7 +60,8 @@ impl Operator {
         self.trap = Some(trap);
     }
 
-    /// Decides once for each membership that the replica appends. Those in which its node id votes are the dangerous ones.
+    /// Decides once for each membership that the replica appends. Those in which its node id votes are the dangerous
+    /// ones.
     fn should_interrupt(&mut self, trap: &mut CatchUpTrap) -> bool {
         let disk = self.machine(trap.id).disk;
         let Some((index, membership)) = disk.last_membership() else { return false };

@@ -11,10 +11,11 @@ use rand::{
 use tenure_proto::v1::{InitRequest, cluster_service_client::ClusterServiceClient};
 use tenure_server::recovery::{Host, Survivors};
 use tokio::time::timeout;
+use tonic::Code;
 use turmoil::net::TcpStream;
 
 use super::{
-    MACHINES, NEWEST,
+    FINISHES, MACHINES, NEWEST,
     operator::{Member, Operator},
 };
 use crate::{
@@ -33,7 +34,8 @@ fn host(machine: &Machine) -> Host {
 }
 
 impl Operator {
-    /// Installs the first cluster. Some have the configuration of older guides, or a clock that is corrected afterwards.
+    /// Installs the first cluster. Some have the configuration of older guides, or a clock that is corrected
+    /// afterwards.
     pub(super) fn install(&mut self) -> Result<(), Stop> {
         let error_ms = if self.rng.random_bool(0.4) { DAY_MS } else { 0 };
         self.move_wall_clocks(error_ms);
@@ -77,7 +79,13 @@ impl Operator {
             let response = operator.call(&operator.present(), INIT_TIMEOUT, async |channel| {
                 ClusterServiceClient::new(channel).init(InitRequest {}).await
             })?;
-            Ok(response.map(drop).map_err(|status| status.to_string()))
+            match response {
+                // A port may not be open yet, but nothing else excuses a failure in a run without faults.
+                Err(status) if !operator.world.run.plan.faults && status.code() != Code::Unavailable => {
+                    Err(operator.violated(FINISHES, format!("init has failed without a fault: {status}")))
+                }
+                response => Ok(response.map(drop).map_err(|status| status.to_string())),
+            }
         })
     }
 

@@ -7,7 +7,7 @@ use tenure_proto::v1::{AddMemberRequest, RemoveMemberRequest, cluster_service_cl
 use tonic::{Code, Status};
 
 use super::{
-    MAX_VOTERS,
+    MAX_VOTERS, REMOVED,
     operator::{Member, Operator},
 };
 use crate::world::Stop;
@@ -131,12 +131,18 @@ impl Operator {
 
     /// Runs `tenure cluster remove-member` once. An earlier attempt may have succeeded.
     pub(super) fn request_removal(&mut self, node_id: u64, patience: Duration) -> Result<Result<(), Status>, Stop> {
-        self.call(&self.running(), patience, async move |channel| {
+        let response = self.call(&self.running(), patience, async move |channel| {
             match ClusterServiceClient::new(channel).remove_member(RemoveMemberRequest { node_id }).await {
                 Err(status) if status.code() != Code::NotFound => Err(status),
                 _ => Ok(()),
             }
-        })
+        })?;
+        if response.is_ok() && self.world.committed.durability.is_durable_voter(node_id) {
+            return Err(
+                self.violated(REMOVED, format!("n{node_id} is reported as removed, but a crash could undo that"))
+            );
+        }
+        Ok(response)
     }
 
     /// Adds a running replica, or promotes a learner.

@@ -5,6 +5,7 @@
 //! procedures, the cluster must serve, and have the members that the operator expects.
 
 mod catch_up;
+mod crashes;
 mod disasters;
 mod members;
 mod mishaps;
@@ -26,6 +27,8 @@ use crate::{
 pub(crate) const FINISHES: &str = "procedure";
 /// A membership change is either rejected or leaves a serving cluster.
 pub(crate) const CHANGE: &str = "change";
+/// A removal that is reported as done is durable, so the operator may delete the replica's data.
+pub(crate) const REMOVED: &str = "removed";
 /// A recovered cluster begins with the newest state among the survivors.
 const NEWEST: &str = "newest";
 
@@ -34,7 +37,7 @@ const MACHINES: u64 = 7;
 const MAX_VOTERS: usize = 5;
 
 /// The situations that a campaign must reach.
-pub(crate) const SITUATIONS: [&str; 20] = [
+pub(crate) const SITUATIONS: [&str; 21] = [
     "bootstrapped by init",
     "bootstrapped by configuration",
     "voter added",
@@ -44,6 +47,7 @@ pub(crate) const SITUATIONS: [&str; 20] = [
     "replaced with the same id",
     "replaced with a new id",
     "member moved",
+    "crash between two steps",
     "catch-up interrupted",
     "catch-up interrupted as a former voter",
     "absent voter needed",
@@ -128,7 +132,8 @@ pub(crate) fn run(seed: u64, trace: Option<&Path>) -> anyhow::Result<Report> {
 
 impl Operator {
     fn perform_all(&mut self) -> Result<(), Stop> {
-        // Each seed leaves out some kinds of procedure, so that it repeats the others often enough for them to interact.
+        // Each seed leaves out some kinds of procedure, so that it repeats the others often enough for them to
+        // interact.
         let mut kinds = PROCEDURES.to_vec();
         kinds.retain(|(kind, _)| *kind == Procedure::Grow || self.rng.random_bool(0.6));
         self.install()?;

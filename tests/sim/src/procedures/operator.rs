@@ -8,7 +8,7 @@ use tenure_proto::v1::{StatusRequest, cluster_service_client::ClusterServiceClie
 use tokio::{sync::mpsc, time::timeout};
 use tonic::{Status, transport::Channel};
 
-use super::{FINISHES, MACHINES, SITUATIONS, catch_up::CatchUpTrap};
+use super::{FINISHES, MACHINES, SITUATIONS, catch_up::CatchUpTrap, crashes::StepCrashes};
 use crate::{
     clock::nanoseconds,
     disk::Volume,
@@ -57,6 +57,7 @@ pub(super) struct Operator {
     pub(super) removed: Vec<RemovedDisk>,
     pub(super) backups: Vec<Backup>,
     pub(super) trap: Option<CatchUpTrap>,
+    pub(super) crashes: StepCrashes,
     dialer: Dialer,
     /// The commands that run on the operator's machine.
     commands: mpsc::UnboundedSender<LocalBoxFuture<'static, ()>>,
@@ -87,6 +88,7 @@ impl Operator {
             removed: Vec::new(),
             backups: Vec::new(),
             trap: None,
+            crashes: StepCrashes::default(),
             commands,
             probes: 0,
         }
@@ -146,7 +148,8 @@ impl Operator {
         self.machine(id).disk.crash();
     }
 
-    /// Stops a replica and takes its volume away. As the manual says, this also deletes `bootstrap` from its configuration.
+    /// Stops a replica and takes its volume away. As the manual says, this also deletes `bootstrap` from its
+    /// configuration.
     pub(super) fn empty(&mut self, id: u64) -> RemovedDisk {
         self.stop(id);
         let machine = self.machine(id);
@@ -158,16 +161,19 @@ impl Operator {
     pub(super) fn allow_faults(&mut self) {
         if self.world.run.plan.faults {
             self.world.faults.resume_all(self.world.now(), FIRST_FAULT);
+            self.arm_crashes();
         }
     }
 
     pub(super) fn heal(&mut self) {
         self.world.faults.heal_all(&mut self.world.sim);
+        self.disarm_crashes();
     }
 
     fn step(&mut self) -> Result<(), Stop> {
         self.world.faults.step(&mut self.world.sim, false);
         self.step_trap();
+        self.step_crashes();
         self.world.step().map(drop)
     }
 
