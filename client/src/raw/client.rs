@@ -293,8 +293,8 @@ impl RawClient {
     /// Bootstraps a cluster from replicas that wait for it. Changes nothing if the cluster already exists.
     ///
     /// # Errors
-    /// [`Error::Refused`] if an initial member is missing or belongs to a cluster. The request is not sent twice, but it
-    /// is safe to repeat after [`Error::OutcomeUnknown`].
+    /// [`Error::Refused`] if an initial member is missing or belongs to a cluster. The request is not sent twice, but
+    /// it is safe to repeat after [`Error::OutcomeUnknown`].
     pub async fn init(&self, request: v1::InitRequest) -> Result<v1::InitResponse, Error> {
         let call = Call::new("cluster init", "", "", Effect::Once);
         self.unary(call, request, async |channel, request| cluster_service(channel).init(request).await).await
