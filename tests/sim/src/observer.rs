@@ -6,7 +6,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -30,7 +30,7 @@ use crate::{
     run_state::RunState,
 };
 
-/// Every grant of a lease has a larger token than all earlier ones, and no token is live twice.
+/// Every grant has a larger token than all earlier ones, and no token is live twice.
 pub(crate) const TOKEN: &str = "token";
 
 /// The committed part of the log, as the observers of all replicas know it.
@@ -38,8 +38,8 @@ pub(crate) struct CommittedLog {
     run: Arc<RunState>,
     pub(crate) durability: Arc<Durability>,
     clusters: Mutex<BTreeMap<Arc<str>, State>>,
-    /// The largest token that each lease ever had, in any cluster.
-    tokens: Mutex<BTreeMap<String, u64>>,
+    /// The token of the newest grant, in any cluster.
+    last_token: AtomicU64,
 }
 
 /// A copy of the lease table, from which a backup file can be written.
@@ -75,7 +75,7 @@ struct State {
 impl CommittedLog {
     pub(crate) fn new(run: Arc<RunState>) -> Arc<Self> {
         let durability = Durability::new(Arc::clone(&run));
-        Arc::new(Self { durability, run, clusters: Mutex::default(), tokens: Mutex::default() })
+        Arc::new(Self { durability, run, clusters: Mutex::default(), last_token: AtomicU64::default() })
     }
 
     /// Reads or changes the state of the current cluster. Returns the default if there is none.
@@ -229,7 +229,7 @@ impl CommittedLog {
                 self.run.covered("hand-over to a waiter");
             }
             state.granted_by.insert(lease.token, leader);
-            let before = self.tokens.lock().insert(name.clone(), lease.token).unwrap_or(0);
+            let before = self.last_token.swap(lease.token, Ordering::Relaxed);
             if lease.token <= before || lease.token != event.revision {
                 self.run.violation(
                     now(),

@@ -19,6 +19,7 @@ use super::{
     operator::{Member, Operator},
 };
 use crate::{
+    observer::Backup,
     replica::{Machine, Setup},
     world::Stop,
 };
@@ -104,17 +105,27 @@ impl Operator {
         self.absent = None;
     }
 
-    /// Restores any earlier backup, also one that is older than the last restored one.
+    /// Restores any earlier backup. Sometimes the operator first restores the oldest one by mistake.
     pub(super) fn restore(&mut self) -> Result<(), Stop> {
+        let backups = self.backups.clone();
+        let mut chosen = backups.choose(&mut self.rng);
+        if backups.len() > 3 && self.rng.random_bool(0.5) {
+            self.restore_from(&backups[0])?;
+            self.settle()?;
+            chosen = backups.last();
+        }
+        self.restore_from(chosen.expect("each procedure ends with a backup"))
+    }
+
+    fn restore_from(&mut self, backup: &Backup) -> Result<(), Stop> {
         self.lose_cluster(&[]);
         self.world.committed.durability.retire_cluster();
-        let backup = Arc::clone(self.backups.choose(&mut self.rng).expect("each procedure ends with a backup"));
         let ids = self.configure_founders(false);
         let count = self.rng.random_range(1..=ids.len().min(2));
         for id in ids.choose_multiple(&mut self.rng, count).copied().collect::<Vec<_>>() {
             self.insist(&format!("restore on n{id}"), |operator| {
                 let machine = operator.machine(id);
-                let backup = Arc::clone(&backup);
+                let backup = Arc::clone(backup);
                 let prepared = operator.run(async move {
                     let host = host(&machine);
                     let dir = Path::new("/backups");

@@ -117,6 +117,9 @@ impl Operator {
         if self.can_lose(id) && self.rng.random_bool(0.5) {
             self.stop(id);
         }
+        if self.world.run.plan.faults && self.rng.random_bool(0.2) {
+            self.remove_impatiently(id)?;
+        }
         self.insist(&format!("remove n{id}"), |operator| {
             let patience = operator.patience();
             Ok(operator.request_removal(id, patience)?.map_err(|status| status.to_string()))
@@ -125,6 +128,18 @@ impl Operator {
         self.covered("member removed");
         if self.rng.random_bool(0.7) {
             self.keep_volume(id);
+        }
+        Ok(())
+    }
+
+    /// Interrupts and repeats a removal in quick succession while the disks are slow, so that it meets each of its
+    /// steps.
+    fn remove_impatiently(&mut self, id: u64) -> Result<(), Stop> {
+        self.world.machines.iter().for_each(|machine| machine.disk.delay_syncs(Duration::from_millis(200)));
+        for _ in 0..20 {
+            if self.request_removal(id, Duration::from_millis(100))?.is_ok() {
+                break;
+            }
         }
         Ok(())
     }

@@ -34,6 +34,11 @@ impl Operator {
         self.note(&format!("n{absent} returns to the quorum {core:?}"));
         let others: Vec<u64> = self.present().into_iter().filter(|id| !core.contains(id)).collect();
         others.iter().for_each(|id| self.stop(*id));
+        // A Raft leader in the core would bring the absent voter up to date without an election.
+        let leader = self.world.committed.leader();
+        if core.contains(&leader) && self.rng.random_bool(0.8) {
+            self.start(leader);
+        }
         self.start(absent);
         self.absent = None;
         self.require_service(L3, &format!("use the quorum {core:?}"), &core)?;

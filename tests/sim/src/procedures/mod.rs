@@ -80,18 +80,21 @@ enum Procedure {
 
 /// Each procedure with its weight.
 const PROCEDURES: [(Procedure, u32); 11] = [
-    (Procedure::Grow, 4),
+    (Procedure::Grow, 3),
     (Procedure::Shrink, 3),
-    (Procedure::ReplaceWithSameId, 8),
+    (Procedure::ReplaceWithSameId, 6),
     (Procedure::ReplaceWithNewId, 2),
-    (Procedure::Move, 3),
-    (Procedure::Restore, 2),
-    (Procedure::Recover, 2),
-    (Procedure::BeginAbsence, 8),
-    (Procedure::RemoveAfterFailure, 2),
+    (Procedure::Move, 4),
+    (Procedure::Restore, 3),
+    (Procedure::Recover, 4),
+    (Procedure::BeginAbsence, 5),
+    (Procedure::RemoveAfterFailure, 4),
     (Procedure::ReturnRemovedDisk, 4),
-    (Procedure::StartWithoutVolumes, 1),
+    (Procedure::StartWithoutVolumes, 2),
 ];
+
+/// The procedures that no seed leaves out, because the worst faults need several of them.
+const ALWAYS: [Procedure; 3] = [Procedure::Grow, Procedure::ReplaceWithSameId, Procedure::BeginAbsence];
 
 fn plan(seed: u64) -> Plan {
     let usual = Plan::of(seed);
@@ -135,7 +138,8 @@ impl Operator {
         // Each seed leaves out some kinds of procedure, so that it repeats the others often enough for them to
         // interact.
         let mut kinds = PROCEDURES.to_vec();
-        kinds.retain(|(kind, _)| *kind == Procedure::Grow || self.rng.random_bool(0.6));
+        let share = if self.rng.random_bool(0.5) { 0.7 } else { 0.4 };
+        kinds.retain(|(kind, _)| ALWAYS.contains(kind) || self.rng.random_bool(share));
         self.install()?;
         for _ in 0..self.rng.random_range(3..=10) {
             let mut possible: Vec<_> = kinds.iter().copied().filter(|(kind, _)| self.can(*kind)).collect();
@@ -146,7 +150,7 @@ impl Operator {
             self.note(&format!("{procedure:?}: voters {:?}, present members {:?}", self.voters(), self.present()));
             self.perform(procedure)?;
             self.settle()?;
-            if self.absent.is_some() && procedure != Procedure::BeginAbsence && self.rng.random_bool(0.25) {
+            if self.absent.is_some() && procedure != Procedure::BeginAbsence && self.rng.random_bool(0.15) {
                 self.end_absence()?;
             }
         }

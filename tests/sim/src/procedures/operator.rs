@@ -135,7 +135,7 @@ impl Operator {
         Stop::Violated
     }
 
-    /// Starts a replica, and lets the service manager restart it.
+    /// Starts or restarts a replica, and lets the service manager restart it.
     pub(super) fn start(&mut self, id: u64) {
         self.machine(id).keep_down(false);
         self.world.sim.bounce(name_of(id));
