@@ -113,7 +113,7 @@ reasons! {
     /// The same request is now waiting on another stream or replica.
     WAIT_MOVED: Aborted, retry None, "Read the newer stream. If you have none, retry the request.";
     /// The cluster has not been bootstrapped yet.
-    NOT_BOOTSTRAPPED: Unavailable, retry ms(500), "Wait until the initial members have connected to each other.";
+    NOT_BOOTSTRAPPED: Unavailable, retry ms(500), "Start all initial members, and run `tenure cluster init` if they wait for it.";
     /// The Raft leader changed before the call took effect.
     RAFT_LEADER_CHANGED: Unavailable, retry ms(50), "Retry.";
     /// The change may or may not have been applied.
@@ -124,7 +124,7 @@ reasons! {
     REVISION_UNKNOWN: OutOfRange, retry None, "List again, and watch after the revision of the list (metadata: reached).";
     /// The list's pages have expired, or the replica that stores them is not responding.
     PAGE_TOKEN_EXPIRED: OutOfRange, retry None, "List again from the first page.";
-    /// The current membership does not allow the change, or the new replica is incompatible.
+    /// The current membership does not allow the change, the new replica is incompatible, or the bootstrap is not safe.
     MEMBERSHIP_REFUSED: FailedPrecondition, retry None, "Follow the error message, then retry.";
     /// No member has this node id.
     MEMBER_NOT_FOUND: NotFound, retry None, "Check the member list in the cluster status.";

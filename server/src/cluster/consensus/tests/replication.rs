@@ -489,7 +489,7 @@ async fn call_for_another_cluster_or_replica_is_refused() {
     assert!(refused.message().contains("this is node 1, not node 3"), "{}", refused.message());
     let wrong = crate::cluster::peer::Node { replica_id: "elsewhere".into(), ..node };
     let refused = peers.dial(1, &wrong).read_index(request).await.expect_err("another directory");
-    assert!(refused.message().contains("remove member 1 and add it anew"), "{}", refused.message());
+    assert!(refused.message().contains("but the caller expects elsewhere"), "{}", refused.message());
     other.stop().await;
     cluster.stop().await;
 }
