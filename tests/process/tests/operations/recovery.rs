@@ -103,10 +103,17 @@ async fn survivor_that_missed_an_addition_and_a_move_is_recovered_with_the_other
 
     says(&tenured(&cluster, "recover --config node-4.toml --survivors 4,5,6", 1).await?, "list it in [[members]]")?;
     let survivors: Vec<_> = cluster.replicas[3..].iter().map(|replica| (replica.id, replica.peer_addr())).collect();
-    for replica in &cluster.replicas[3..] {
+    for replica in &cluster.replicas[4..] {
         cluster.configure(replica, &survivors, false)?;
         tenured(&cluster, &format!("recover --config {} --survivors 4,5,6", replica.config.display()), 0).await?;
     }
+    // The Helm chart writes such a file, and starts the replica with its usual configuration.
+    let mut list = format!("node_id = 4\ndata_dir = {:?}\n", cluster.replicas[3].data_dir);
+    for (id, peer) in &survivors[1..] {
+        list += &format!("[[members]]\nnode_id = {id}\npeer = {peer:?}\n");
+    }
+    fs::write(cluster.dir().join("survivors.toml"), list)?;
+    tenured(&cluster, "recover --config survivors.toml --survivors 4 --survivors 5 --survivors 6", 0).await?;
     cluster.replicas[3..].iter_mut().try_for_each(|replica| replica.spawn())?;
     cluster.replica(4)?.ready().await?;
     let found = cluster.replica(4)?.api.get("default", "late").await?;
