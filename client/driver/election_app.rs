@@ -42,7 +42,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         loop {
             let cancel = async { terminate.recv().await.unwrap_or_default() };
             let start = |stop, token| Work { election: election.clone(), stop, token }.run(fault.clone(), duration);
-            match election.run(cancel, start, || (), |_| ()).await {
+            // Past the lease's deadline the work is aborted at once, so only this callback can stop slowly.
+            let stopped = || {
+                if fault == "slow-stop" {
+                    println!("stopping");
+                    thread::sleep(duration / 2);
+                }
+            };
+            match election.run(cancel, start, stopped, |_| ()).await {
                 Ok(RunOutcome::Cancelled) => break,
                 Ok(_) | Err(RunError::StillRunning) => {}
                 Err(error) => return Err(error.into()),
@@ -85,10 +92,6 @@ impl Work {
                 "panic" if now() > fault_time => self.panic_during_step(duration / 4).await,
                 _ => sleep(*STEP).await,
             }
-        }
-        if fault == "slow-stop" {
-            println!("stopping");
-            sleep(duration / 2).await;
         }
     }
 
