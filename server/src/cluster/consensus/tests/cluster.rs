@@ -300,7 +300,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts replicas and founds a cluster of them.
+    /// Starts replicas, founds a cluster of them, and waits until every replica has joined it.
     pub(super) async fn founded(count: u64, snapshot_log_bytes: u64) -> Self {
         // RUST_LOG shows the log of a test. All tests but the first find the subscriber installed.
         drop(
@@ -319,6 +319,11 @@ impl Cluster {
         let first = cluster.replicas[0].run();
         first.identity.join("test-cluster").await.expect("joined");
         first.consensus.initialize(members).await.expect("founded");
+        // A quorum elects the leader and commits writes, so neither shows that the other replicas have the log.
+        for replica in &cluster.replicas {
+            let has_joined = |known: &RaftLeadership| known.raft_leader.is_some() && !known.nodes.is_empty();
+            wait_until(replica.run(), "every replica joins the cluster", has_joined).await;
+        }
         cluster
     }
 

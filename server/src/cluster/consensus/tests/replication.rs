@@ -142,6 +142,8 @@ async fn replicas_snapshot_at_different_moments() {
     while first.contains(&0) {
         cluster.write(&format!("entry {written}")).await;
         written += 1;
+        // A replica that lags would get many entries at once, and take its snapshot at another index.
+        cluster.agree_on(&entries(0, written)).await;
         assert!(written < 2_000, "no snapshot of some replica: {first:?}");
         for (first, replica) in first.iter_mut().zip(&cluster.replicas).filter(|(first, _)| **first == 0) {
             *first = replica.run().consensus.progress().snapshot_index;

@@ -178,7 +178,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts replicas that found a cluster, and waits until it can be written to.
+    /// Starts replicas that found a cluster, and waits until it can be written to and every replica has joined it.
     pub(super) async fn founded(count: u64) -> Self {
         let mut replicas: Vec<_> = (1..=count).map(Replica::new).collect();
         let initial_members: Vec<_> = replicas.iter().map(|replica| (replica.id, replica.addr.clone())).collect();
@@ -189,6 +189,10 @@ impl Cluster {
         }
         let cluster = Self { replicas };
         cluster.raft_leader().await;
+        // A quorum elects the leader, so the other replicas may still be empty.
+        for replica in &cluster.replicas {
+            replica.run().reads.barrier(TEST_TIMEOUT).await.expect("every replica joins the cluster");
+        }
         cluster
     }
 
