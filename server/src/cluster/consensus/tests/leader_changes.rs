@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use openraft::raft::{AppendEntriesRequest, AppendError};
 use tenure_proto::peer::v1 as pb;
 
@@ -30,7 +31,9 @@ async fn conflict_tells_the_raft_leader_where_the_log_of_the_follower_ends() {
     let beyond = log_id(term, id, 1_000);
     let vote = Vote::new_committed(term, id);
     let probe = AppendEntriesRequest { vote, prev_log_id: Some(beyond), leader_commit: None, entries: Vec::new() };
-    let response = follower.heartbeat("any replica id", wire::append_to(probe)).await.expect("a response");
+    // The follower syncs the new vote first, and the response to a heartbeat would not wait for that.
+    let requests = futures::stream::iter([Ok(wire::append_to(probe))]);
+    let response = follower.append("any replica id".into(), requests).next().await.expect("a response").unwrap();
 
     let decoded = wire::appended_from(response.clone());
     let Ok(Err(AppendError::Conflict { hint: Some(hint), .. })) = decoded else { panic!("{decoded:?}") };

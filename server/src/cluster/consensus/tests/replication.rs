@@ -458,6 +458,13 @@ async fn replica_that_missed_the_replacement_of_a_member_follows_it() {
     consensus.add_learner(replaced, node).await.expect("added");
     consensus.promote(replaced).await.expect("promoted");
     cluster.agree_on(&entries(0, 10)).await;
+    // The others can commit the promotion by themselves, but the member cannot take over without it.
+    let has_log = async {
+        while consensus.progress().lag(replaced) != Some(0) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, has_log).await.expect("the replaced member has the whole log");
     consensus.transfer_leader(Some(replaced), TEST_TIMEOUT).await.expect("told to lead");
     wait_until(cluster.replica(replaced).run(), "the replaced member leads", |known| known.leading.is_some()).await;
 
