@@ -2,7 +2,7 @@
 
 mod cluster;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, future::join_all};
 use tenure_lease::{LeaseState, RaftLeaderId};
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     base::clock::{Clock, SystemClock},
-    cluster::members::MembershipError,
+    cluster::{members::MembershipError, peer::Node},
     replica::read::ReadError,
 };
 
@@ -465,5 +465,36 @@ async fn moved_replica_announces_its_new_address() {
     });
     tokio::time::timeout(TEST_TIMEOUT, told).await.expect("in time").unwrap();
     cluster.of(moved).acquire("db", "a", 60_000).await;
+    cluster.stop().await;
+}
+
+/// Such a replica could be a copy from before the bootstrap, which lacks entries that the member has acknowledged.
+#[tokio::test]
+async fn member_that_moves_before_it_has_a_log_waits_for_the_operator() {
+    let mut cluster = Cluster { replicas: (1..=3).map(Replica::new).collect() };
+    let initial_members: Vec<_> = cluster.replicas.iter().map(|replica| (replica.id, replica.addr.clone())).collect();
+    let mut nodes = BTreeMap::new();
+    for replica in &mut cluster.replicas {
+        replica.initial_members.clone_from(&initial_members);
+        replica.start().await;
+        let replica_id = replica.run().identity.replica_id().to_owned();
+        nodes.insert(replica.id, Node { peer_address: replica.addr.clone(), replica_id, ..Node::default() });
+    }
+    // Node 2 stops between the founder's roll call and its first entry.
+    cluster.replica(2).stop().await;
+    cluster.of(1).identity.join("test-cluster").await.unwrap();
+    cluster.of(1).consensus.initialize(nodes).await.unwrap();
+    let token = cluster.of(1).acquire("db", "a", 600_000).await;
+
+    cluster.replica(2).move_away();
+    cluster.replica(2).start().await;
+    let mut leadership = cluster.of(2).consensus.leadership();
+    let joined =
+        tokio::time::timeout(Duration::from_secs(2), leadership.wait_for(|known| !known.nodes.is_empty())).await;
+    assert!(joined.is_err(), "it does not take the member's place by itself");
+
+    let addr = cluster.replica(2).addr.clone();
+    cluster.of(1).members.add(2, addr, false).await.unwrap();
+    assert_eq!(cluster.of(2).read("db").await.expect("it has caught up").token, token);
     cluster.stop().await;
 }
