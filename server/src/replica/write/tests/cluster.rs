@@ -146,6 +146,8 @@ impl Replica {
         let (it, stop) = (members.clone(), stopping.clone());
         tasks.spawn(async move { drop(stop.run_until_cancelled(it.keep_own_addresses()).await) });
         let (it, stop) = (members.clone(), stopping.clone());
+        tasks.spawn(async move { stop.run_until_cancelled(it.follow_addresses()).await });
+        let (it, stop) = (members.clone(), stopping.clone());
         tasks.spawn(async move {
             let joined = it.found_or_join(None, Uuid::from_u128(42), &stop).await;
             assert!(joined.is_ok() || stop.is_cancelled(), "{joined:?}");

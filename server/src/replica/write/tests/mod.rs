@@ -468,9 +468,8 @@ async fn moved_replica_announces_its_new_address() {
     cluster.stop().await;
 }
 
-/// Such a replica could be a copy from before the bootstrap, which lacks entries that the member has acknowledged.
-#[tokio::test]
-async fn member_that_moves_before_it_has_a_log_waits_for_the_operator() {
+/// Returns a cluster whose node 2 has moved before it received any log entry, and the token of the held lease "db".
+async fn cluster_with_a_moved_empty_member() -> (Cluster, u64) {
     let mut cluster = Cluster { replicas: (1..=3).map(Replica::new).collect() };
     let initial_members: Vec<_> = cluster.replicas.iter().map(|replica| (replica.id, replica.addr.clone())).collect();
     let mut nodes = BTreeMap::new();
@@ -480,14 +479,31 @@ async fn member_that_moves_before_it_has_a_log_waits_for_the_operator() {
         let replica_id = replica.run().identity.replica_id().to_owned();
         nodes.insert(replica.id, Node { peer_address: replica.addr.clone(), replica_id, ..Node::default() });
     }
-    // Node 2 stops between the founder's roll call and its first entry.
+    // Node 2 stops after node 1 has recorded its identity, and before node 1 writes the first entry.
     cluster.replica(2).stop().await;
     cluster.of(1).identity.join("test-cluster").await.unwrap();
     cluster.of(1).consensus.initialize(nodes).await.unwrap();
     let token = cluster.of(1).acquire("db", "a", 600_000).await;
-
     cluster.replica(2).move_away();
     cluster.replica(2).start().await;
+    (cluster, token)
+}
+
+/// Restarts every replica, and checks that each of them serves the lease "db" with this token.
+async fn assert_lease_survives_a_restart(cluster: &mut Cluster, token: u64) {
+    cluster.stop().await;
+    for replica in &mut cluster.replicas {
+        replica.start().await;
+    }
+    for id in 1..=3 {
+        assert_eq!(cluster.of(id).read("db").await.expect("the lease is stored").token, token);
+    }
+}
+
+/// An empty replica could be a copy from before the bootstrap, which lacks entries that the member has acknowledged.
+#[tokio::test]
+async fn member_that_moves_before_it_has_a_log_waits_for_the_operator() {
+    let (mut cluster, token) = cluster_with_a_moved_empty_member().await;
     let mut leadership = cluster.of(2).consensus.leadership();
     let joined =
         tokio::time::timeout(Duration::from_secs(2), leadership.wait_for(|known| !known.nodes.is_empty())).await;
@@ -495,6 +511,21 @@ async fn member_that_moves_before_it_has_a_log_waits_for_the_operator() {
 
     let addr = cluster.replica(2).addr.clone();
     cluster.of(1).members.add(2, addr, false).await.unwrap();
-    assert_eq!(cluster.of(2).read("db").await.expect("it has caught up").token, token);
+    assert_lease_survives_a_restart(&mut cluster, token).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn member_that_moves_before_it_has_a_log_completes_the_quorum_at_its_configured_address() {
+    let (mut cluster, token) = cluster_with_a_moved_empty_member().await;
+    cluster.replica(3).stop().await;
+    cluster.replica(1).stop().await;
+    let addr = cluster.replica(2).addr.clone();
+    for replica in &mut cluster.replicas {
+        replica.initial_members[1] = (2, addr.clone());
+    }
+    cluster.replica(1).start().await;
+    assert_eq!(cluster.of(2).renew(vec![token]).await, [true]);
+    assert_lease_survives_a_restart(&mut cluster, token).await;
     cluster.stop().await;
 }
