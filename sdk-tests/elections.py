@@ -8,6 +8,7 @@ the scenarios and the applications.
 from __future__ import annotations
 
 import argparse
+import resource
 import signal
 import sys
 import tempfile
@@ -34,7 +35,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=f"default: all of {', '.join(SCENARIOS)}")
     parser.add_argument("--sdk", action="append", choices=SDKS, help="may be repeated; default: all")
     parser.add_argument("--checkout", type=Path, metavar="DIR", help="take the SDKs from another checkout")
-    parser.add_argument("--jobs", type=int, default=8, help="the number of elections at a time; default: 8")
+    parser.add_argument("--jobs", type=int, default=12, help="the number of elections at a time; default: 12")
     parser.add_argument("--verbose", action="store_true", help="also print the terms of elections that pass")
     parser.add_argument("--apps", type=Path, metavar="DIR", help="keep the built applications here, and reuse them")
     args = parser.parse_args()
@@ -63,7 +64,7 @@ def play(name: str, client: Client, cluster: Cluster, verbose: bool) -> str:
         return "-"
     folder.mkdir()
     with ExitStack() as stack:
-        election = Election(client, Replica(cluster.host, cluster.first_port), folder, stack)
+        election = Election(client, Replica(cluster.host, cluster.first_port), folder, stack, scenario.calls)
         try:
             scenario.play(election)
         except (Failure, WaitedInVain, OSError) as error:
@@ -87,6 +88,8 @@ def main() -> int:
     if not test_checker.passes():
         return 1
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    # Some applications die of a full heap.
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     with ExitStack() as stack:
         folder = args.apps or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-elections-")))
         apps = [app for sdk in args.sdk for app in build_sdk(sdk, folder / sdk, args.checkout or ROOT).items()]

@@ -16,9 +16,11 @@ from waiting import until
 
 from .timeline import Term, lines_of, terms_of
 
-DURATION_MS = 6000
+# The default of the SDKs, for which the applications set no option.
+DEFAULT_DURATION_MS = 15_000
+OLDER_DURATION_MS = 6000
 # The seconds after which something that must happen has failed to.
-PATIENCE = 40
+PATIENCE = 60
 MAX_LINE_BYTES = 64
 
 
@@ -36,6 +38,8 @@ class App:
     def __init__(self, holder: str, command: list[str], folder: Path, group: int | None = None) -> None:
         self.holder, self.log, self.errors = holder, folder / f"{holder}.log", folder / f"{holder}.err"
         env = {name: value for name, value in os.environ.items() if not name.startswith("TENURE_")}
+        self.sick_file = folder / f"{holder}.sick"
+        env["ELECTION_SICK_FILE"] = str(self.sick_file)
         with self.log.open("ab") as log, self.errors.open("ab") as errors:
             self.process = subprocess.Popen(
                 command, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=errors, group=group
@@ -62,12 +66,15 @@ class App:
     def wait_for_work(self, milliseconds: float = 500) -> None:
         until(lambda: self.longest_term_ms() >= milliseconds, f"{self.holder} has worked {milliseconds} ms", PATIENCE)
 
+    def has_exited(self) -> bool:
+        return self.process.poll() is not None
+
     def send(self, number: signal.Signals) -> None:
         self.process.send_signal(number)
 
     def expect_shutdown(self) -> None:
         """Waits for the clean exit that must follow SIGTERM."""
-        until(lambda: self.process.poll() is not None, f"{self.holder} exits", PATIENCE)
+        until(self.has_exited, f"{self.holder} exits", PATIENCE)
         expect_equal(self.process.returncode, 0, f"the exit code of {self.holder}")
         expect(self.has_said("shut down"), f"{self.holder} has exited without printing 'shut down'")
 
@@ -83,26 +90,31 @@ class App:
 class Election:
     """One cell of the matrix. Its lease has the name of its folder, and the stack kills its applications."""
 
-    def __init__(self, client: Client, replica: Replica, folder: Path, stack: ExitStack) -> None:
+    def __init__(self, client: Client, replica: Replica, folder: Path, stack: ExitStack, calls: str) -> None:
+        """`calls` is the last argument of the applications: empty for `run_until`, or `older` or `released`."""
         self.apps: list[App] = []
-        self.duration_ms = DURATION_MS
+        self.duration_ms = OLDER_DURATION_MS if calls else DEFAULT_DURATION_MS
+        self._calls = [calls] if calls else []
         self._client, self._replica, self._folder, self._stack = client, replica, folder, stack
 
-    def start(self, *fault: str) -> tuple[App, App]:
+    def start(self, fault: str) -> tuple[App, App]:
         """Returns a working leader with this fault, and a healthy standby."""
         # Both queue behind the runner, so the standby is ready however soon the fault comes.
         gate = Rival(self._replica, self._folder.name, "runner", {})
-        leader, standby = self._enqueue("leader", *fault), self._enqueue("standby", "none")
+        leader, standby = self._enqueue("leader", fault), self._enqueue("standby", "none")
         gate.release()
         leader.wait_for_work()
         return leader, standby
 
-    def _enqueue(self, holder: str, *fault: str) -> App:
+    def expect_queue(self, *apps: App) -> None:
+        expect_queue(self._replica, self._folder.name, *(app.holder for app in apps))
+
+    def _enqueue(self, holder: str, fault: str) -> App:
         name, client = self._folder.name, self._client
-        command = [str(client.program), client.endpoints, name, holder, str(self.duration_ms), *fault]
+        command = [str(client.program), client.endpoints, name, holder, str(self.duration_ms), fault, *self._calls]
         app = App(holder, command, self._folder)
         self._stack.callback(app.kill)
         self.apps.append(app)
         app.wait_for_line("campaigning")
-        expect_queue(self._replica, name, *(each.holder for each in self.apps))
+        self.expect_queue(*self.apps)
         return app

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from signal import SIGCONT, SIGSTOP, SIGTERM
 from typing import NamedTuple
@@ -9,10 +10,7 @@ from typing import NamedTuple
 from behaviour.checks import expect, expect_equal
 from waiting import until
 
-from .apps import DURATION_MS, PATIENCE, App, Election
-
-# A leader that works so long with one token has renewed its lease.
-RENEWED_MS = 1.5 * DURATION_MS
+from .apps import PATIENCE, App, Election
 
 
 class Scenario(NamedTuple):
@@ -21,6 +19,13 @@ class Scenario(NamedTuple):
     only: str = ""
     # True for a control, which proves that the matrix can see an overlap.
     must_overlap: bool = False
+    # Empty for `run_until` without options. `older` is `run` with its safe options, and `released` without them.
+    calls: str = ""
+
+
+def _renewed_ms(election: Election) -> float:
+    """Returns a time for which a leader can work with one token only if it renews its lease."""
+    return 1.5 * election.duration_ms
 
 
 def _pause_until_replaced(leader: App, standby: App) -> None:
@@ -46,7 +51,7 @@ def block(election: Election) -> None:
     leader, standby = election.start("block")
     # A runtime that preempts the work keeps the lease, and any other loses it.
     until(
-        lambda: standby.longest_term_ms() > 500 or leader.longest_term_ms() > RENEWED_MS,
+        lambda: standby.longest_term_ms() > 500 or leader.longest_term_ms() > _renewed_ms(election),
         "the blocked leader has kept or lost its lease",
         PATIENCE,
     )
@@ -56,7 +61,7 @@ def block(election: Election) -> None:
 
 def block_one(election: Election) -> None:
     leader, standby = election.start("block-one")
-    leader.wait_for_work(RENEWED_MS)
+    leader.wait_for_work(_renewed_ms(election))
     expect(not standby.terms(), "one blocked worker has cost the leader its lease")
     leader.kill()
     standby.wait_for_work()
@@ -64,13 +69,13 @@ def block_one(election: Election) -> None:
 
 def panic(election: Election) -> None:
     _, standby = election.start("panic")
-    standby.wait_for_work(DURATION_MS / 4)
+    standby.wait_for_work(election.duration_ms / 4)
 
 
 def panic_released(election: Election) -> None:
     # The background step must outlast the hand-over, even on a busy machine.
     election.duration_ms = 60_000
-    _, standby = election.start("panic", "released")
+    _, standby = election.start("panic")
     standby.wait_for_work(2000)
 
 
@@ -85,12 +90,79 @@ def slow_stop(election: Election) -> None:
     expect_equal(len(leader.terms()), 1, "the number of terms of the leader")
 
 
+def full_heap(election: Election) -> None:
+    leader, standby = election.start("full-heap")
+    # Some runtimes end the process. In the others the work goes on until the SDK notifies it.
+    until(lambda: leader.has_exited() or leader.has_said("heap is free"), "the heap has been full", PATIENCE)
+    outlasts_fault = leader.longest_term_ms() + _renewed_ms(election)
+    until(
+        lambda: standby.longest_term_ms() > 2000 or leader.longest_term_ms() > outlasts_fault,
+        "the leader has kept or lost its lease",
+        PATIENCE,
+    )
+    if standby.terms() and not leader.has_exited():
+        standby.shut_down()
+        until(
+            lambda: any(term.last - term.first > 1000 * _renewed_ms(election) for term in leader.terms()[1:]),
+            "the first leader leads again, and renews its lease",
+            PATIENCE,
+        )
+    elif not leader.has_exited():
+        leader.shut_down()
+        standby.wait_for_work()
+
+
+def close(election: Election) -> None:
+    leader, standby = election.start("close")
+    # Most of the first step is still to come.
+    leader.shut_down()
+    standby.wait_for_work(election.duration_ms / 5)
+    last_step, first_step = leader.terms()[-1].last, standby.terms()[0].first
+    expect(first_step - last_step < 1000 * election.duration_ms / 3, "the lease has expired instead of being released")
+
+
+def stuck(election: Election) -> None:
+    leader, standby = election.start("stuck")
+    leader.send(SIGTERM)
+    leader.wait_for_line("still running")
+    leader.wait_for_line("unhealthy")
+    standby.wait_for_work()
+    expect(not leader.has_exited(), "the lease has ended with the process, and not because the SDK gave it up")
+
+
+def sick(election: Election) -> None:
+    leader, standby = election.start("sick")
+    leader.sick_file.touch()
+    standby.wait_for_work()
+    leader.sick_file.unlink()
+    election.expect_queue(leader)
+    leader.sick_file.touch()
+    election.expect_queue()
+    standby.shut_down()
+    time.sleep(2)
+    expect_equal(len(leader.terms()), 1, "the number of terms of the unhealthy candidate")
+    leader.sick_file.unlink()
+    until(lambda: len(leader.terms()) > 1, "the recovered candidate leads again", PATIENCE)
+
+
+# The longest come first.
 SCENARIOS = {
-    "shutdown": Scenario(shutdown),
-    "pause": Scenario(pause),
+    "full-heap": Scenario(full_heap),
+    "stuck": Scenario(stuck),
     "block": Scenario(block),
     "block-one": Scenario(block_one, only="rust"),
     "panic": Scenario(panic),
-    "panic-released": Scenario(panic_released, must_overlap=True),
     "slow-stop": Scenario(slow_stop),
+    "pause": Scenario(pause),
+    "sick": Scenario(sick),
+    "close": Scenario(close),
+    "shutdown": Scenario(shutdown),
+    "full-heap-older": Scenario(full_heap, calls="older"),
+    "block-older": Scenario(block, calls="older"),
+    "panic-older": Scenario(panic, calls="older"),
+    "slow-stop-older": Scenario(slow_stop, calls="older"),
+    "pause-older": Scenario(pause, calls="older"),
+    "close-older": Scenario(close, calls="older"),
+    "shutdown-older": Scenario(shutdown, calls="older"),
+    "panic-released": Scenario(panic_released, must_overlap=True, calls="released"),
 }

@@ -94,8 +94,7 @@ class Testbed:
         command = ["env", f"ELECTION_STEP_MS={STEP_MS}", *program.command, *arguments]
         folder = self.cluster.dir / lease
         folder.mkdir(exist_ok=True)
-        # With the safe options, asyncio work that a yield cancels keeps its lease until that expires.
-        if program.is_released or (program.name, mode) == ("python-asyncio", "none"):
+        if program.is_released:
             command.append("released")
         app = App(holder, command, folder, int(group))
         self._stack.callback(app.kill)
