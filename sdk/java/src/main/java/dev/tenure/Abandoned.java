@@ -15,11 +15,12 @@ final class Abandoned {
 
     /** The time until which each release is repeated, the oldest first. */
     private final Map<Lease, Long> queue = new LinkedHashMap<>();
+    private final Runnable worker = this::run;
     private boolean running;
 
     synchronized void add(Lease lease) {
         queue.putIfAbsent(lease, Clock.now() + MAX_TIME);
-        running = running || Threads.tryStart(this::run);
+        running = running || Threads.tryStart(() -> Waits.retryOnFullHeap(worker));
     }
 
     private void run() {
@@ -37,11 +38,19 @@ final class Abandoned {
 
     private static void release(Lease lease, long until) {
         try {
-            while (Clock.now() < until && !lease.releaseAgain()) {
+            while (Clock.now() < until && !tryRelease(lease)) {
                 TimeUnit.NANOSECONDS.sleep(RETRY_DELAY);
             }
         } catch (InterruptedException interrupted) {
             // The lease runs out by itself.
+        }
+    }
+
+    private static boolean tryRelease(Lease lease) throws InterruptedException {
+        try {
+            return lease.releaseAgain();
+        } catch (RuntimeException | Error failure) {
+            return false;
         }
     }
 }

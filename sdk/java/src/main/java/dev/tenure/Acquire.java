@@ -20,7 +20,7 @@ import java.util.stream.Stream;
 record Acquire(
         Client client, String name, String holder, Duration duration, Hold.Terms terms, byte[] data,
         Map<String, String> labels, boolean reclaim, Standing standing, IntConsumer onQueued, Instant dueTime,
-        boolean claimFirst, boolean releaseOnError) {
+        boolean claimFirst, boolean releaseOnError, String namespace, Duration retention) {
 
     /** The longest wait of one request. Longer waits are made of several. */
     private static final long MAX_WAIT = 24 * 3600 * Clock.SECOND;
@@ -33,6 +33,16 @@ record Acquire(
     /** Returns a request id whose hold takes no room in the cluster once it has ended. */
     static String numberedId() {
         return "tenure.dev/" + CLIENT + "/" + REQUESTS.incrementAndGet() + "/" + UUID.randomUUID();
+    }
+
+    /** Returns the same request with other settings. The retention may be null. */
+    Acquire with(Hold.Terms terms, boolean reclaim, IntConsumer onQueued, String namespace, Duration retention) {
+        return new Acquire(client, name, holder, duration, terms, data, labels, reclaim, standing, onQueued, dueTime,
+                claimFirst, releaseOnError, namespace, retention);
+    }
+
+    String path() {
+        return Client.path(namespace, name);
     }
 
     /** Returns the lease, or nothing after the wait. */
@@ -48,12 +58,19 @@ record Acquire(
      */
     Optional<Lease> run(long wait, CompletableFuture<Void> abandoned, Consumer<CompletableFuture<Void>> onRelease)
             throws InterruptedException {
+        return run(wait, abandoned, onRelease, new CredentialGrace(client.transport.warnings));
+    }
+
+    Optional<Lease> run(
+            long wait, CompletableFuture<Void> abandoned, Consumer<CompletableFuture<Void>> onRelease,
+            WaitListener listener) throws InterruptedException {
         long begun = Clock.now();
         for (boolean first = true; ; first = false) {
             // Further ids are free-form, so that later requests of this process cannot overtake them.
             String id = first ? numberedId() : UUID.randomUUID().toString();
             long sent = Clock.now();
             Call call = prepare(id, Math.min(wait - (sent - begun), MAX_WAIT));
+            call.listener = listener;
             boolean mustGiveUp = false;
             client.beginAcquire(call);
             abandoned.thenRun(call::close);
@@ -62,6 +79,7 @@ record Acquire(
                 mustGiveUp = true;
                 answer = decision(call, answer);
                 if (answer.has("granted")) {
+                    listener.accepted(answer);
                     Optional<Lease> lease = accept(call, answer.get("granted"), sent);
                     if (lease.isPresent()) {
                         mustGiveUp = call.inDoubt = false;
@@ -103,6 +121,9 @@ record Acquire(
                 Map.of("holder", holder, "requestId", id, "duration", duration, "holderData", data, "labels", labels));
         body.put("reclaim", reclaim);
         body.putAll(standing.fields());
+        if (retention != null) {
+            body.put("retention", retention);
+        }
         if (dueTime != null) {
             body.put("dueTime", dueTime.toString());
         }
@@ -116,7 +137,7 @@ record Acquire(
             if (wait > 0) {
                 body.put("waitFor", Duration.ofNanos(Math.max(until - Clock.now(), Clock.MILLISECOND)));
             }
-            return client.path(name) + "/acquire";
+            return path() + "/acquire";
         }, body);
         call.maxSilence = MAX_QUEUE_SILENCE;
         call.retryUntil = until;
@@ -131,6 +152,7 @@ record Acquire(
 
     private Json decision(Call call, Json answer) throws InterruptedException {
         for (int told = 0; answer.has("queued"); answer = call.next()) {
+            call.listener.accepted(answer);
             // Only a quorum can end a wait. The other half of the timeout is for the next heartbeat.
             if (Clock.now() > call.endsBy - call.timeout / 2) {
                 call.inDoubt = true;
@@ -163,8 +185,10 @@ record Acquire(
         hold.askToYield(granted.get("lease"), call.attemptSent);
         var lease = new Lease(this, info.number(), hold, null);
         lease.followsFailure = info.results().map(results -> results.failures() > 0).orElse(false);
+        // Once the lease is renewed, no allocation may fail before the caller has it.
+        Optional<Lease> accepted = Optional.of(lease);
         client.keeper.keep(hold, lease);
-        return Optional.of(lease);
+        return accepted;
     }
 
     /** Renews a grant if the cluster demands it, or if little of it is left. Returns null if the grant is over. */
@@ -209,7 +233,7 @@ record Acquire(
 
     /** Ends the place or the grant of a request. */
     Json releaseId(String id) throws InterruptedException {
-        String path = client.path(name) + "/release";
+        String path = path() + "/release";
         var release = new Call(client.transport, () -> path, Map.of("holder", holder, "requestId", id));
         release.isRelease = true;
         return release.only();

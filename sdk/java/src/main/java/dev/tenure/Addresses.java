@@ -52,11 +52,12 @@ final class Addresses {
         doubted = false;
         begun = Clock.now();
         String name = spell(host, spelling);
-        try {
-            lookup = CompletableFuture.runAsync(() -> lookUp(name), Transport.THREADS);
-        } catch (OutOfMemoryError noThread) {
+        var done = new CompletableFuture<Void>();
+        boolean started = Threads.tryStart(() -> lookUp(name, done));
+        lookup = done;
+        if (!started) {
+            done.complete(null);
             failure = new UnknownHostException("no thread can be started for the lookup");
-            lookup = CompletableFuture.completedFuture(null);
         }
     }
 
@@ -72,7 +73,7 @@ final class Addresses {
         return new String(letters);
     }
 
-    private void lookUp(String name) {
+    private void lookUp(String name, CompletableFuture<Void> done) {
         try {
             found(InetAddress.getAllByName(name));
         } catch (UnknownHostException | RuntimeException error) {
@@ -80,6 +81,8 @@ final class Addresses {
                 failure = error;
                 doubted = true;
             }
+        } finally {
+            done.complete(null);
         }
     }
 

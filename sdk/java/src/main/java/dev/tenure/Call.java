@@ -3,6 +3,7 @@ package dev.tenure;
 import dev.tenure.TenureException.Kind;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
@@ -34,6 +35,10 @@ final class Call implements AutoCloseable {
     long endsBy = Long.MAX_VALUE;
     /** The action that follows each failed attempt. */
     Runnable onFailure = () -> {};
+    /** The listener of a request that waits for a lease, or null. */
+    WaitListener listener;
+    /** The receiver of the result of {@link #only}. */
+    Consumer<Json> onResponse = response -> {};
     /** A flag that allows the connection which is reserved for renewals. */
     boolean mayTakeReserved;
     /** A flag that forbids a retry after a silence, because a late copy could undo a later write. */
@@ -48,6 +53,7 @@ final class Call implements AutoCloseable {
     private final Pace pace;
     private volatile Attempt attempt;
     private volatile boolean closed;
+    private final CountDownLatch closing = new CountDownLatch(1);
 
     Call(Transport transport, Supplier<String> path, Object body) {
         this.transport = transport;
@@ -80,7 +86,9 @@ final class Call implements AutoCloseable {
     /** Returns the first message, and ends the call. */
     Json only() throws InterruptedException {
         try (this) {
-            return next();
+            Json response = next();
+            onResponse.accept(response);
+            return response;
         }
     }
 
@@ -118,8 +126,9 @@ final class Call implements AutoCloseable {
                 if (failure.isTooOld() && dropOptionalFields.getAsBoolean()) {
                     continue;
                 }
+                boolean mustRetry = listener != null && !closed && listener.failed(failure);
                 // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
-                if (!failure.isTemporary() && !failure.reason().equals("WAIT_MOVED")) {
+                if (!failure.isTemporary() && !mustRetry && !failure.reason().equals("WAIT_MOVED")) {
                     throw wasInDoubt ? failure.afterDoubt() : failure;
                 } else if (overwrites && failure.kind() == Kind.OUTCOME_UNKNOWN && failure.reason().isEmpty()
                         && Clock.now() - attemptSent >= pace.usual) {
@@ -142,9 +151,9 @@ final class Call implements AutoCloseable {
     }
 
     /** Waits for a time, or until the call is closed. */
-    private synchronized void pause(long until) throws InterruptedException {
+    private void pause(long until) throws InterruptedException {
         while (!closed && Clock.now() < until) {
-            TimeUnit.NANOSECONDS.timedWait(this, until - Clock.now());
+            closing.await(until - Clock.now(), TimeUnit.NANOSECONDS);
         }
     }
 
@@ -184,7 +193,7 @@ final class Call implements AutoCloseable {
     @Override
     public synchronized void close() {
         closed = true;
-        notifyAll();
+        closing.countDown();
         if (attempt != null) {
             attempt.close();
         }

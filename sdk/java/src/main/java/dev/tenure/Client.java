@@ -24,6 +24,7 @@ public final class Client implements AutoCloseable {
     final Transport transport;
     final Keeper keeper;
     final Abandoned abandoned = new Abandoned();
+    final WorkRegistry works = new WorkRegistry();
     final String namespace;
     /** The path of the namespace. */
     private final String prefix;
@@ -33,13 +34,13 @@ public final class Client implements AutoCloseable {
     private final Set<Call> acquires = new HashSet<>();
     /** The groups that are not closed. */
     private final Set<ShardGroup> groups = new HashSet<>();
-    private boolean closed;
+    private volatile boolean closed;
 
     Client(Transport transport, String namespace) {
         this.transport = transport;
         this.namespace = namespace;
         keeper = new Keeper(transport);
-        prefix = "/v1/namespaces/" + Selection.encode(namespace);
+        prefix = prefix(namespace);
     }
 
     /** Returns the settings of a new client, with the defaults of the environment. */
@@ -177,35 +178,43 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Ends all waits and watches, closes all groups, and releases all leases. Stop the work under them first. If a
-     * release fails, the remaining leases run out by themselves.
+     * Ends all waits and watches, closes all groups, and releases all leases. If a release fails, the remaining leases
+     * run out by themselves.
+     *
+     * <p>The work of an election or of {@code runOnce} is interrupted, and its lease is released after it has ended.
+     * This waits for a third of the duration, at most 5 s, or for {@code stopBefore} if that is longer. After that, or
+     * if the work itself calls this, the lease is left to expire. Stop the work under other leases first.
      */
     @Override
     public void close() {
+        long begun = Clock.now();
         endCalls();
+        works.cancelAll();
+        // An acquire may have to finish a claim, a rejected request and a release.
+        Waits.until(this::hasNoAcquires, begun + 3 * transport.timeout + Lease.RELEASE_GRACE);
         groups().forEach(ShardGroup::close);
         for (Lease lease : keeper.endAll()) {
             if (!lease.releaseQuietly(transport.timeout)) {
                 break;
             }
         }
+        // A job may have to be completed before its release.
+        works.awaitAll(begun, 2 * transport.timeout);
         transport.close();
+        transport.losses.flush();
     }
 
     private synchronized void endCalls() {
         closed = true;
         calls.forEach(Call::close);
-        boolean interrupted = false;
-        while (!acquires.isEmpty()) {
-            try {
-                wait();
-            } catch (InterruptedException postponed) {
-                interrupted = true;
-            }
-        }
-        if (interrupted) {
-            Thread.currentThread().interrupt();
-        }
+    }
+
+    private synchronized boolean hasNoAcquires() {
+        return acquires.isEmpty();
+    }
+
+    boolean isClosed() {
+        return closed;
     }
 
     private void checkOpen() {
@@ -254,10 +263,17 @@ public final class Client implements AutoCloseable {
     synchronized void end(Call call) {
         calls.remove(call);
         acquires.remove(call);
-        notifyAll();
     }
 
     String path(String name) {
-        return prefix + "/leases/" + Selection.encode(name);
+        return path(namespace, name);
+    }
+
+    static String path(String namespace, String name) {
+        return prefix(namespace) + "/leases/" + Selection.encode(name);
+    }
+
+    static String prefix(String namespace) {
+        return "/v1/namespaces/" + Selection.encode(namespace);
     }
 }

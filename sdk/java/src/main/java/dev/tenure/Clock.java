@@ -2,8 +2,6 @@ package dev.tenure;
 
 import java.io.IOException;
 import java.io.RandomAccessFile;
-import java.math.BigDecimal;
-import java.nio.charset.StandardCharsets;
 import java.util.function.LongSupplier;
 
 /** The clock that leases are measured with. All times of type long in this package are its nanoseconds. */
@@ -13,6 +11,7 @@ final class Clock {
 
     /** The uptime of Linux, or null. The file stays open, so that a lack of descriptors cannot stop the clock. */
     private static final RandomAccessFile UPTIME = openUptime();
+    private static final byte[] UPTIME_LINE = new byte[64];
     private static final long ORIGIN = System.nanoTime();
     /** The longest tick of a wall clock, which Windows has, with some room. */
     static final long WALL_TICK = 20 * MILLISECOND;
@@ -69,14 +68,27 @@ final class Clock {
 
     private static long uptime() {
         try {
-            var bytes = new byte[64];
             UPTIME.seek(0);
-            var line = new String(bytes, 0, UPTIME.read(bytes), StandardCharsets.US_ASCII);
-            return new BigDecimal(line.split(" ")[0]).movePointRight(9).longValue();
+            return parseSeconds(UPTIME_LINE, UPTIME.read(UPTIME_LINE));
         } catch (IOException | RuntimeException unreadable) {
             // The monotonic clock goes on alone until the next reading succeeds.
             return 0;
         }
+    }
+
+    /** Parses the decimal number at the start of a line. It allocates nothing, so a full heap cannot stop the clock. */
+    static long parseSeconds(byte[] line, int length) {
+        long nanos = 0;
+        int at = 0;
+        for (; at < length && line[at] >= '0' && line[at] <= '9'; at++) {
+            nanos = nanos * 10 + (line[at] - '0') * SECOND;
+        }
+        if (at < length && line[at] == '.') {
+            for (long unit = SECOND / 10; ++at < length && line[at] >= '0' && line[at] <= '9'; unit /= 10) {
+                nanos += (line[at] - '0') * unit;
+            }
+        }
+        return nanos;
     }
 
     private static RandomAccessFile openUptime() {

@@ -3,25 +3,17 @@ package dev.tenure;
 import java.io.Closeable;
 import java.io.IOException;
 import java.util.concurrent.Future;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
 
 /** Ends the waits of an attempt, at a deadline or from another thread, by closing what the attempt waits on. */
 final class Cutoff {
-    static final ScheduledThreadPoolExecutor TIMER = new ScheduledThreadPoolExecutor(1, Transport::daemon);
-
-    static {
-        TIMER.setRemoveOnCancelPolicy(true);
-        TIMER.setKeepAliveTime(5, TimeUnit.SECONDS);
-        TIMER.allowCoreThreadTimeOut(true);
-    }
+    static final Timer TIMER = new Timer();
 
     private Closeable guarded;
     private boolean cut;
 
     /** Runs a task, which must not block, after some nanoseconds. */
     static Future<?> after(long delay, Runnable task) {
-        return TIMER.schedule(task, delay, TimeUnit.NANOSECONDS);
+        return TIMER.schedule(task, delay);
     }
 
     static void closeQuietly(Closeable resource) {

@@ -9,7 +9,24 @@ final class Hold {
     /** The due time of a hold whose renewal is on its way. */
     static final long UNANSWERED = Long.MAX_VALUE;
 
-    record Terms(long stopBefore, long renewEvery) {
+    // As constants, these strings exist before the heap can be full.
+    static final String NOT_RENEWED = "NOT_RENEWED";
+    static final String RELEASED = "RELEASED";
+    static final String WORK_FAILED = "WORK_FAILED";
+    static final String PREEMPTED = "PREEMPTED";
+    static final String REVOKED = "REVOKED";
+    private static final String KEPT = ShardSet.KEPT;
+
+    /** The jitter is the share of renewEvery by which the intervals vary. */
+    record Terms(long stopBefore, long renewEvery, double jitter) {
+        Terms(long stopBefore, long renewEvery) {
+            this(stopBefore, renewEvery, 0);
+        }
+
+        long nextInterval() {
+            return jitter == 0 ? renewEvery : (long) (renewEvery * (1 + jitter * (2 * Math.random() - 1)));
+        }
+
         /** Returns the terms for a duration. A stopBefore of null means the default. */
         static Terms of(long duration, Duration stopBefore) {
             long stop = stopBefore == null ? Math.min(duration / 20, 250 * Clock.MILLISECOND) : stopBefore.toNanos();
@@ -47,6 +64,8 @@ final class Hold {
     long due;
     /** The error of the last renewal, or null. */
     volatile Exception failure;
+    private volatile boolean isReleased;
+    private volatile boolean isEndedByClose;
     private long deadline;
     /** The time after which renewals are refused, once the holder is asked to yield. */
     private long yieldAt = Long.MAX_VALUE;
@@ -55,7 +74,7 @@ final class Hold {
         this.token = token;
         this.terms = terms;
         deadline = sent + safeDuration(duration);
-        due = sent + terms.renewEvery;
+        due = sent + terms.nextInterval();
     }
 
     /** Returns the part of a duration that a holder may count on, although clocks run at different rates. */
@@ -67,7 +86,7 @@ final class Hold {
     synchronized long remaining(long at) {
         long left = deadline - terms.stopBefore - at;
         if (left <= 0) {
-            ended.complete("NOT_RENEWED");
+            ended.complete(NOT_RENEWED);
         }
         return ended.isDone() ? 0 : left;
     }
@@ -81,7 +100,42 @@ final class Hold {
 
     /** Ends the hold, and tells whether it lasted until now. */
     boolean release() {
-        return remaining(Clock.now()) > 0 && ended.complete("RELEASED");
+        isReleased = true;
+        return remaining(Clock.now()) > 0 && ended.complete(RELEASED);
+    }
+
+    /** Ends the hold because its client is closing, and returns whether it lasted until now. */
+    boolean endForClose() {
+        isEndedByClose = true;
+        return remaining(Clock.now()) > 0 && ended.complete(RELEASED);
+    }
+
+    /** Returns whether a release was requested, before or after a loss. */
+    boolean isReleased() {
+        return isReleased;
+    }
+
+    /** Returns whether the hold has ended, and this process did not end it on purpose. */
+    boolean isLost() {
+        String reason = remaining(Clock.now()) > 0 ? null : ended.getNow(null);
+        boolean isOwnRelease = RELEASED.equals(reason) && (isReleased || isEndedByClose);
+        return reason != null && !isOwnRelease && !WORK_FAILED.equals(reason) && !KEPT.equals(reason);
+    }
+
+    /** Returns whether the client was closed, and the release is still to be sent. */
+    boolean awaitsRelease() {
+        return isEndedByClose && !isReleased && RELEASED.equals(ended.getNow(null));
+    }
+
+    synchronized long deadline() {
+        return deadline;
+    }
+
+    /** Returns the time until another client may get the lease, which is zero if the cluster has ended the hold. */
+    long untilSuccessor(long at) {
+        String reason = ended.getNow(NOT_RENEWED);
+        boolean lasts = NOT_RENEWED.equals(reason) || PREEMPTED.equals(reason) || !isLost();
+        return lasts ? Math.max(deadline() - at, 0) : 0;
     }
 
     /** Reads from the lease of a grant, or from the result of a renewal, whether the hold yields. */

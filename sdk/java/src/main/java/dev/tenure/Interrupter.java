@@ -1,19 +1,27 @@
 package dev.tenure;
 
+import java.util.concurrent.atomic.AtomicInteger;
+
 /** Interrupts the work under a lease at its loss or yield, and never the code that runs on its thread afterwards. */
 final class Interrupter implements AutoCloseable {
+    private final Hold hold;
+    private final Runnable interruption = this::interruptIfDue;
+    /** The number of events, of the loss and the yield, for which the work was interrupted. */
+    private final AtomicInteger delivered = new AtomicInteger();
     private Thread worker = Thread.currentThread();
     private boolean fired;
 
-    private Interrupter() {}
+    private Interrupter(Hold hold) {
+        this.hold = hold;
+    }
 
     /** Runs work on this thread. What it throws after a loss or a yield is thrown as a LeaseLostException. */
     static <E extends Exception> void run(Lease lease, Election.Work<E> work) throws E, InterruptedException {
-        try (var interrupter = new Interrupter()) {
-            // An interrupt closes the channel that the work waits on, which may take time that the keeper lacks.
-            Runnable stop = () -> Threads.startOrRun(interrupter::interrupt);
-            lease.hold.ended.thenRun(stop);
-            lease.hold.yielded.thenRun(stop);
+        RunningWork running = lease.beginWork(Thread.currentThread());
+        try (var interrupter = new Interrupter(lease.hold)) {
+            lease.interrupter = interrupter;
+            lease.hold.ended.thenRun(interrupter::deliver);
+            lease.hold.yielded.thenRun(interrupter::deliver);
             lease.check();
             lease.perform(work);
         } catch (InterruptedException interrupted) {
@@ -25,6 +33,30 @@ final class Interrupter implements AutoCloseable {
                 throwLoss(lease, failure);
             }
             throw failure;
+        } finally {
+            running.end();
+        }
+    }
+
+    /** Starts an interrupt if one is due, and returns true if none is. The keeper repeats this until it is true. */
+    boolean deliver() {
+        if (delivered.get() >= events()) {
+            return true;
+        }
+        // An interrupt closes the channel that the work waits on, which may take time that the keeper lacks.
+        Threads.startOrRun(interruption);
+        return false;
+    }
+
+    private int events() {
+        return (hold.ended.isDone() ? 1 : 0) + (hold.yielded.isDone() ? 1 : 0);
+    }
+
+    private void interruptIfDue() {
+        int before = delivered.get();
+        int events = events();
+        if (before < events && delivered.compareAndSet(before, events)) {
+            interrupt();
         }
     }
 

@@ -3,9 +3,7 @@ package dev.tenure;
 import dev.tenure.TenureException.Kind;
 import java.util.ArrayList;
 import java.util.Collection;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.TimeUnit;
 
 /** Renews the holds of a client, and ends those that run out. Its thread never waits for the network. */
@@ -18,16 +16,25 @@ final class Keeper {
     /** The classes that a renewal or a loss may be the first to need. Loading one can take a descriptor. */
     static final List<Class<?>> PRELOADED = List.of(
             Renewal.class, Renewal.Lane.class, Home.class, LeaseLostException.class, TenureException.class, Kind.class,
-            Mismatch.class, Notice.CheckedFuture.class);
+            Mismatch.class, Notice.CheckedFuture.class, Notice.SharedFuture.class, Waits.class, Log.class);
 
     private final Transport transport;
-    /** The leases by their holds. The thread runs while there are any. */
-    private final Map<Hold, Lease> leases = new HashMap<>();
+    /** The leases that last, or whose end is not signalled yet. The thread runs while there are any. */
+    private final List<Lease> leases = new ArrayList<>();
     private final List<Renewal> renewals = new ArrayList<>();
+    private boolean running;
+    /** Set after an error, which may have left renewals in any state. */
+    private boolean mustRestart;
     private long wakeAt;
 
     Keeper(Transport transport) {
         this.transport = transport;
+        // A class whose initialisation fails on a full heap can never be used.
+        Kind.values();
+        Attempt.Role.values();
+        System.Logger.Level.values();
+        // Linking needs memory too, and this pause follows each failed allocation.
+        Waits.pause(0);
     }
 
     /** Returns the messages to send at this time. */
@@ -46,24 +53,26 @@ final class Keeper {
 
     /** Renews a hold from now on. It throws if the threads for that cannot be started. */
     synchronized void keep(Hold hold, Lease lease) {
-        if (leases.isEmpty() && !Threads.tryStartWithReserve(this::run)) {
+        running = running || Threads.tryStartWithReserve(this::run);
+        if (!running) {
             throw new TenureException(Kind.NOT_APPLIED,
                     "no thread can be started to renew the lease: raise the limit of threads or processes", null);
         }
-        leases.put(hold, lease);
-        transport.pool.holds.incrementAndGet();
         hold.ended.thenRun(transport.pool.holds::decrementAndGet);
+        transport.pool.holds.incrementAndGet();
+        leases.add(lease);
         wakeBy(hold.due);
     }
 
-    /** Ends the holds that still last, and returns their leases. */
+    /** Ends the holds that still last, and returns the leases that no work callback will release. */
     synchronized List<Lease> endAll() {
-        return leases.keySet().stream().filter(Hold::release).map(leases::get).toList();
+        // The order matters: work that begins after the end of its lease does not run.
+        return leases.stream().filter(lease -> lease.hold.endForClose() && lease.work == null).toList();
     }
 
     /** Tells whether this thread has acquired a lease of this name that still lasts. */
     synchronized boolean isHeldByThisThread(String name) {
-        return leases.values().stream()
+        return leases.stream()
                 .anyMatch(lease -> lease.acquirer == Thread.currentThread() && lease.name().equals(name)
                         && !lease.remaining().isZero());
     }
@@ -74,38 +83,63 @@ final class Keeper {
         }
     }
 
-    private synchronized void run() {
-        try {
-            while (tick(Clock.now())) {
-                TimeUnit.NANOSECONDS.timedWait(this, Math.max(wakeAt - Clock.now(), 1));
+    /** Replaces all renewals that are in progress, after an error in one of them. */
+    synchronized void restart() {
+        mustRestart = true;
+        wakeBy(Clock.now() + Waits.AFTER_ERROR);
+    }
+
+    private void run() {
+        while (true) {
+            try {
+                if (!tickAndWait()) {
+                    return;
+                }
+            } catch (InterruptedException | RuntimeException | Error failure) {
+                restart();
+                Waits.pause(Waits.AFTER_ERROR);
             }
-        } catch (InterruptedException interrupted) {
-            Thread.currentThread().interrupt();
-        } finally {
-            // Holds are left only if this thread fails. Nothing would signal their loss later.
-            leases.keySet().forEach(hold -> hold.ended.complete("NOT_RENEWED"));
-            leases.clear();
-            renewals.clear();
         }
+    }
+
+    private synchronized boolean tickAndWait() throws InterruptedException {
+        if (!tick(Clock.now())) {
+            renewals.clear();
+            running = false;
+            return false;
+        }
+        TimeUnit.NANOSECONDS.timedWait(this, Math.max(wakeAt - Clock.now(), 1));
+        return true;
     }
 
     /** Sends the renewals that are due, and tells whether any hold is left. */
     private boolean tick(long at) {
-        leases.keySet().removeIf(hold -> hold.remaining(at) == 0);
-        for (List<Hold> batch : batches(leases.keySet(), at)) {
+        // This comes first and needs no memory, so that work is interrupted even while the heap is full.
+        for (int index = 0; index < leases.size(); index++) {
+            leases.get(index).interruptIfDue(at);
+        }
+        leases.removeIf(Lease::signal);
+        transport.losses.startWriting();
+        List<Hold> holds = leases.stream().map(lease -> lease.hold).filter(hold -> !hold.ended.isDone()).toList();
+        if (mustRestart) {
+            renewals.forEach(Renewal::end);
+            holds.stream().filter(hold -> hold.due == Hold.UNANSWERED).forEach(hold -> hold.due = at);
+            mustRestart = false;
+        }
+        for (List<Hold> batch : batches(holds, at)) {
             batch.forEach(hold -> hold.due = Hold.UNANSWERED);
             renewals.add(new Renewal(this, transport, batch, at));
         }
         renewals.removeIf(renewal -> !renewal.advance(at));
         wakeAt = renewals.stream().mapToLong(Renewal::due).reduce(at + MAX_SLEEP, Math::min);
-        leases.keySet().forEach(hold -> wakeAt = Math.min(wakeAt, Math.min(hold.due, at + hold.remaining(at))));
+        holds.forEach(hold -> wakeAt = Math.min(wakeAt, Math.min(hold.due, at + hold.remaining(at))));
         return !leases.isEmpty();
     }
 
     /** Takes the answer to a renewal. */
     synchronized void renewed(List<Hold> batch, List<Json> results, long sent) {
         for (Hold hold : batch) {
-            hold.due = sent + hold.terms.renewEvery();
+            hold.due = sent + hold.terms.nextInterval();
             wakeBy(hold.due);
         }
         var each = results.iterator();

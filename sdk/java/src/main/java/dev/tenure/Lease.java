@@ -10,18 +10,28 @@ import java.util.Optional;
 import java.util.OptionalInt;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.ReentrantLock;
 
 /** A hold of this process. It is renewed in the background until it is released or lost. Threads may share it. */
 public final class Lease implements AutoCloseable {
     /** The time for which a release goes on after an interrupt. */
     static final long RELEASE_GRACE = 3 * Clock.SECOND;
+    private static final long LOST_RELEASE_TIMEOUT = Clock.SECOND;
 
     /** The thread that has acquired the lease. */
     final Thread acquirer = Thread.currentThread();
     final Hold hold;
     /** True if the grant has shown failures in a row. */
     volatile boolean followsFailure;
+    /** The work callback that runs or ran under this lease, or null. */
+    volatile RunningWork work;
+    /** The source of that work's interrupts, or null. */
+    volatile Interrupter interrupter;
+    volatile boolean isLossLogged;
+    private final Acquire request;
+    private final AtomicInteger releasesPrepared = new AtomicInteger();
+    private volatile boolean isReleaseConfirmed;
     private final Client client;
     private final String name;
     private final String holder;
@@ -45,6 +55,7 @@ public final class Lease implements AutoCloseable {
     private final Notice<Void> yieldNotice;
 
     Lease(Acquire request, OptionalInt number, Hold hold, ShardSet shards) {
+        this.request = request;
         client = request.client();
         name = request.name();
         holder = request.holder();
@@ -59,7 +70,50 @@ public final class Lease implements AutoCloseable {
     }
 
     private LeaseLostException loss() {
-        return new LeaseLostException(hold.ended.join(), hold.failure);
+        var loss = new LeaseLostException(hold.ended.join(), hold.failure);
+        loss.hold = hold;
+        return loss;
+    }
+
+    /** Ends the hold if its time is up, and interrupts the work if that is due. It works on a full heap. */
+    void interruptIfDue(long at) {
+        hold.remaining(at);
+        if (interrupter != null) {
+            interrupter.deliver();
+        }
+    }
+
+    /** Sends the signals that a failed allocation may have prevented. Returns true once the end is signalled. */
+    boolean signal() {
+        boolean hasEnded = hold.ended.isDone();
+        yieldNotice.tell();
+        if (hasEnded) {
+            lossNotice.tell();
+            queueLossWarning();
+        }
+        return hasEnded && (interrupter == null || interrupter.deliver());
+    }
+
+    private void queueLossWarning() {
+        if (hold.isLost()) {
+            client.transport.losses.add(this, hold.ended.join());
+        }
+    }
+
+    /** Registers a work callback, so that closing the client waits for it. The caller must then close this lease. */
+    RunningWork beginWork(Thread thread) {
+        var running = new RunningWork(this, request.duration(), thread);
+        client.works.add(running);
+        work = running;
+        return running;
+    }
+
+    /** Stops the renewals, and prevents any automatic release. */
+    void expire() {
+        mustExpire = true;
+        hold.remaining(Clock.now());
+        hold.ended.complete(Hold.WORK_FAILED);
+        client.works.remove(work);
     }
 
     /** Returns the name that was asked for, which for a sublease is that of its lease. */
@@ -110,7 +164,8 @@ public final class Lease implements AutoCloseable {
     /**
      * Returns a new future that is complete if the hold has ended, also by a release, and else completes on a thread of
      * its own when it does. Its actions may be late after a pause, but {@code isDone}, {@code getNow} and a timed
-     * {@code get} read the clock. The lease keeps each future, so a tight loop should ask {@link #remaining}.
+     * {@code get} read the clock. After 256 calls, callers share futures that they cannot complete or cancel, so that
+     * a loop that polls keeps no memory.
      */
     public CompletableFuture<LeaseLostException> lost() {
         hold.remaining(Clock.now());
@@ -195,7 +250,9 @@ public final class Lease implements AutoCloseable {
         try {
             work.run(this);
         } catch (Exception | Error failure) {
-            mustExpire = !releaseOnError;
+            if (!releaseOnError) {
+                mustExpire = true;
+            }
             throw failure;
         }
     }
@@ -268,10 +325,14 @@ public final class Lease implements AutoCloseable {
      * {@link Client#close} waits for it.
      *
      * @throws TenureException if no replica confirmed it, so that the lease runs out by itself. The release of a
-     *     shard is repeated in the background.
+     *     shard is repeated in the background. The release of a lost lease takes at most 1 s, and only logs a failure.
      */
     public void release() throws InterruptedException {
-        tellRelease("");
+        if (hold.isLost()) {
+            releaseQuietly(LOST_RELEASE_TIMEOUT);
+        } else {
+            tellRelease("");
+        }
     }
 
     /**
@@ -282,6 +343,10 @@ public final class Lease implements AutoCloseable {
      */
     public void releaseTo(String successor) throws InterruptedException {
         checkedSuccessor(successor);
+        if (hold.isLost()) {
+            releaseQuietly(LOST_RELEASE_TIMEOUT, successor);
+            return;
+        }
         try {
             tellRelease(successor);
         } catch (TenureException failure) {
@@ -354,27 +419,64 @@ public final class Lease implements AutoCloseable {
      */
     @Override
     public void close() {
-        if (mustExpire) {
-            hold.remaining(Clock.now());
-            hold.ended.complete("WORK_FAILED");
-            return;
+        try {
+            if (mustExpire) {
+                expire();
+                flushLossWarning();
+            } else {
+                // A lost lease gets little time, because the program waits to be told of the loss.
+                boolean lasts = work != null && hold.awaitsRelease() || hold.remaining(Clock.now()) > 0;
+                releaseQuietly(lasts ? client.transport.timeout : LOST_RELEASE_TIMEOUT);
+            }
+        } finally {
+            if (work != null && work.hasEnded()) {
+                client.works.remove(work);
+            }
         }
-        // A lost lease gets little time, because the program waits to be told of the loss.
-        releaseQuietly(remaining().isZero() ? Clock.SECOND : client.transport.timeout);
     }
 
     /** Releases the lease despite interrupts, and tells whether the cluster has confirmed it. */
     boolean releaseQuietly(long timeout) {
+        return releaseQuietly(timeout, "");
+    }
+
+    private boolean releaseQuietly(long timeout, String successor) {
         hold.release();
         try {
-            releaseDespiteInterrupts(timeout, "");
+            releaseDespiteInterrupts(timeout, successor);
             return true;
         } catch (TenureException failure) {
-            if (failure.isTemporary()) {
+            // A successor that the cluster rejects must not prevent the release.
+            if (failure.isTemporary() || !successor.isEmpty()) {
                 abandon();
             }
+            if (!isReleaseConfirmed) {
+                client.transport.warnings.warn("release", "cannot release the lease " + Json.write(name)
+                        + " with token " + hold.token + ": " + failure.getMessage());
+            }
             return false;
+        } finally {
+            flushLossWarning();
         }
+    }
+
+    private void flushLossWarning() {
+        if (hold.isLost()) {
+            queueLossWarning();
+            client.transport.losses.flush();
+        }
+    }
+
+    /** Logs a loss that only the response to a release reveals. */
+    private void noteReleaseResponse(Json response, boolean isOnlyAttempt) {
+        String outcome = response.text("outcome");
+        boolean hadEnded = outcome.equals("NOT_HOLDER") || outcome.equals("ALREADY_RELEASED")
+                && (isOnlyAttempt || response.get("lease").text("state").equals("EXPIRED"));
+        if (hadEnded && !isReleaseConfirmed && !hold.isLost()) {
+            client.transport.losses.add(this, "it was revoked or had expired before its release (" + outcome + ")");
+            client.transport.losses.flush();
+        }
+        isReleaseConfirmed = true;
     }
 
     /** Repeats the release in the background. */
@@ -422,7 +524,7 @@ public final class Lease implements AutoCloseable {
         if (outcome != null) {
             body.put("result", outcome.fields());
         }
-        var call = new Call(client.transport, () -> client.path(name) + route, body);
+        var call = new Call(client.transport, () -> request.path() + route, body);
         call.dropOptionalFields = () -> body.keySet().removeAll(List.of("result", "next"));
         return call;
     }
@@ -434,6 +536,8 @@ public final class Lease implements AutoCloseable {
         }
         Call call = report("/release", body, result);
         call.isRelease = true;
+        releasesPrepared.incrementAndGet();
+        call.onResponse = response -> noteReleaseResponse(response, !call.inDoubt && releasesPrepared.get() == 1);
         call.timeout = Math.min(timeout, call.timeout);
         call.attemptTimeout = Math.min(call.attemptTimeout, Math.max(timeout / 3, Clock.SECOND));
         return call;

@@ -265,6 +265,7 @@ public final class LeaseBuilder {
         }
         var terms = Hold.Terms.of(nanos, stopBefore);
         return new Acquire(client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, standing,
-                onQueued == null ? position -> {} : onQueued, dueTime, claimFirst, releaseOnError);
+                onQueued == null ? position -> {} : onQueued, dueTime, claimFirst, releaseOnError, client.namespace,
+                null);
     }
 }

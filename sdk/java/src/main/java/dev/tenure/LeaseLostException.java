@@ -4,6 +4,8 @@ package dev.tenure;
 public final class LeaseLostException extends RuntimeException {
     private static final long serialVersionUID = 1;
     private final String reason;
+    /** The grant that has ended, if the exception comes from its lease. */
+    transient Hold hold;
 
     LeaseLostException(String reason, Throwable cause) {
         super("the hold is over: " + reason, cause);

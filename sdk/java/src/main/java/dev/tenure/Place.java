@@ -24,31 +24,49 @@ final class Place {
     private final Map<String, Object> body;
     /** The newest token that was offered for each number, because offers are repeated. */
     private final Map<Integer, Long> known = new HashMap<>();
+    private final CredentialGrace credentials;
     private boolean mayExist;
     private Call call;
     private boolean stopped;
 
     Place(Acquire request, int count) {
         this.request = request;
+        credentials = new CredentialGrace(request.client().transport.warnings);
         body = request.body(id);
         body.put("shards", count);
     }
 
     /** Puts each new offer into the queue, and repeats the request until it is stopped or the place is gone. */
     void follow(BlockingQueue<Offer> offers) throws InterruptedException {
-        for (Call next = nextCall(); next != null; next = nextCall()) {
+        while (true) {
             try {
-                checkEnd(listen(next, offers));
-                known.clear();
-            } catch (TenureException failure) {
-                if (!joined.isDone() || !failure.isTemporary()) {
-                    throw failure;
+                if (!followOnce(offers)) {
+                    return;
                 }
-                Warnings warnings = request.client().transport.warnings;
-                warnings.warn("a worker cannot reach its group, and goes on trying", failure);
+            } catch (OutOfMemoryError full) {
+                // An offer that was dropped is not claimed, and so is made again with a new token.
+                Waits.pause(Waits.AFTER_ERROR);
             }
             TimeUnit.NANOSECONDS.sleep((long) (REJOIN_DELAY * (1 + Math.random()) / 2));
         }
+    }
+
+    /** Follows one call to its end, and returns false if the place is stopped. */
+    private boolean followOnce(BlockingQueue<Offer> offers) throws InterruptedException {
+        Call next = nextCall();
+        if (next == null) {
+            return false;
+        }
+        try {
+            checkEnd(listen(next, offers));
+            known.clear();
+        } catch (TenureException failure) {
+            if (!joined.isDone() || !failure.isTemporary()) {
+                throw failure;
+            }
+            request.client().transport.warnings.warn("a worker cannot reach its group, and goes on trying", failure);
+        }
+        return true;
     }
 
     synchronized void stop() {
@@ -67,6 +85,7 @@ final class Place {
 
     private synchronized Call nextCall() {
         call = new Call(request.client().transport, () -> request.client().path(request.name()) + "/acquire", body);
+        call.listener = credentials;
         call.maxSilence = Acquire.MAX_QUEUE_SILENCE;
         call.check = answer -> {
             if (Stream.of("granted", "queued", "denied", "ended", "offered").noneMatch(answer::has)) {
@@ -85,6 +104,7 @@ final class Place {
                 if (!answer.has("queued") && !answer.has("offered")) {
                     return answer;
                 }
+                credentials.accepted(answer);
                 body.remove("reclaim");
                 joined.complete(null);
                 for (Json shard : answer.get("offered").list("shards")) {

@@ -112,15 +112,29 @@ final class Renewal {
         lane.sent = at;
         lane.due = Hold.UNANSWERED;
         Threads.startRenewal(() -> {
-            try (attempt) {
-                List<Json> results = attempt.next(timeout).list("results");
-                if (win(lane, leads)) {
-                    keeper.renewed(holds, results, at);
-                }
-            } catch (RuntimeException | InterruptedException failure) {
-                keeper.wakeBy(failed(lane, failure));
+            try {
+                await(lane, attempt, timeout, leads, at);
+            } catch (RuntimeException | Error failure) {
+                // The pause keeps an error that recurs from causing a busy loop.
+                Waits.pause(Waits.AFTER_ERROR);
+                keeper.restart();
             }
         });
+    }
+
+    private void await(Lane lane, Attempt attempt, long timeout, boolean leads, long sent) {
+        List<Json> results;
+        try (attempt) {
+            results = attempt.next(timeout).list("results");
+            // The pool keeps the connection only if the client has moved to its endpoint.
+            if (!win(lane, leads)) {
+                return;
+            }
+        } catch (RuntimeException | InterruptedException failure) {
+            keeper.wakeBy(failed(lane, failure));
+            return;
+        }
+        keeper.renewed(holds, results, sent);
     }
 
     /** Returns the first of the endpoints that the fewest other lanes have. */
@@ -186,7 +200,7 @@ final class Renewal {
         return at;
     }
 
-    private void end() {
+    synchronized void end() {
         ended = true;
         call.close();
         lanes.stream().filter(lane -> lane.attempt != null).forEach(lane -> lane.attempt.close());

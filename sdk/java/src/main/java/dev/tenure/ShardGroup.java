@@ -155,7 +155,7 @@ public final class ShardGroup implements AutoCloseable {
         }
     }
 
-    private void fail(Exception cause) {
+    private void fail(Throwable cause) {
         stop(new End(false, cause instanceof TenureException failure ? failure
                 : new TenureException(TenureException.Kind.OUTCOME_UNKNOWN, "the group has failed: " + cause, cause)));
     }
@@ -163,7 +163,7 @@ public final class ShardGroup implements AutoCloseable {
     private void listen() {
         try {
             place.follow(offers);
-        } catch (RuntimeException | InterruptedException failure) {
+        } catch (RuntimeException | InterruptedException | Error failure) {
             fail(failure);
         }
         try {
@@ -183,7 +183,7 @@ public final class ShardGroup implements AutoCloseable {
                 drain();
             }
             left.complete(null);
-        } catch (RuntimeException | InterruptedException failure) {
+        } catch (RuntimeException | InterruptedException | Error failure) {
             fail(failure);
             left.completeExceptionally(failure);
         }
@@ -199,12 +199,19 @@ public final class ShardGroup implements AutoCloseable {
 
     /** The offers that arrive during one claim share the next, so that none waits for more than one. */
     private void claimAll() throws InterruptedException {
-        for (boolean more = true; more; ) {
-            var batch = new ArrayList<>(List.of(offers.take()));
-            offers.drainTo(batch);
-            more = !batch.remove(NO_MORE);
-            if (!batch.isEmpty()) {
-                claim(batch);
+        var batch = new ArrayList<Offer>(MAX_OFFERS + 1);
+        while (!batch.contains(NO_MORE)) {
+            try {
+                batch.clear();
+                batch.add(offers.take());
+                offers.drainTo(batch);
+                List<Offer> open = batch.stream().filter(offer -> offer != NO_MORE).toList();
+                if (!open.isEmpty()) {
+                    claim(open);
+                }
+            } catch (OutOfMemoryError full) {
+                // The shards of this batch expire, and are offered again.
+                Waits.pause(Waits.AFTER_ERROR);
             }
         }
     }
@@ -220,7 +227,8 @@ public final class ShardGroup implements AutoCloseable {
         try {
             results = renewal.only().list("results");
         } catch (TenureException failure) {
-            if (failure.isTemporary()) {
+            // The request for the place decides when rejected credentials end the group.
+            if (failure.isTemporary() || failure.isUnauthenticated()) {
                 client.transport.warnings.warn("a worker cannot claim its shards, so they are granted anew", failure);
             } else {
                 fail(failure);
@@ -233,8 +241,15 @@ public final class ShardGroup implements AutoCloseable {
             var hold = new Hold(offer.token(), request.terms(), renewal.attemptSent, duration);
             hold.askToYield(renewed, renewal.attemptSent);
             var shard = new Lease(request, OptionalInt.of(offer.number()), hold, shards);
+            // A shard that was never claimed is not a loss.
+            shard.isLossLogged = duration == 0;
             client.keeper.keep(hold, shard);
-            shards.add(shard);
+            try {
+                shards.add(shard);
+            } catch (OutOfMemoryError full) {
+                shard.expire();
+                throw full;
+            }
         }
     }
 }

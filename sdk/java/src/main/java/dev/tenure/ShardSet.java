@@ -7,6 +7,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
@@ -31,6 +32,8 @@ final class ShardSet {
     private final Set<Lease> ready = new LinkedHashSet<>();
     /** A flag that is set when the group has ended, which then sees to the shards that are not taken. */
     private boolean stopped;
+    /** Opens when a shard becomes ready or the group ends. */
+    private CountDownLatch changed = new CountDownLatch(1);
 
     ShardSet() {
         releases.allowCoreThreadTimeOut(true);
@@ -48,7 +51,7 @@ final class ShardSet {
         }
         synchronized (this) {
             ready.add(shard);
-            notifyAll();
+            changed.countDown();
         }
         shard.hold.ended.thenRun(() -> withdraw(shard));
         shard.hold.yielded.thenRun(() -> withdraw(shard));
@@ -65,7 +68,7 @@ final class ShardSet {
 
     synchronized void stop() {
         stopped = true;
-        notifyAll();
+        changed.countDown();
     }
 
     /** Waits for the oldest shard that is ready, and returns null if the group has ended. */
@@ -80,17 +83,27 @@ final class ShardSet {
         }
     }
 
-    private synchronized Lease poll(long begun, long wait) throws InterruptedException, TimeoutException {
-        while (!stopped && ready.isEmpty()) {
+    /** Waits outside the monitor, where a virtual thread would be pinned. */
+    private Lease poll(long begun, long wait) throws InterruptedException, TimeoutException {
+        while (true) {
+            CountDownLatch next;
+            synchronized (this) {
+                if (stopped || !ready.isEmpty()) {
+                    Lease shard = stopped ? null : ready.iterator().next();
+                    ready.remove(shard);
+                    return shard;
+                }
+                if (changed.getCount() == 0) {
+                    changed = new CountDownLatch(1);
+                }
+                next = changed;
+            }
             long left = wait - (Clock.now() - begun);
             if (left <= 0) {
                 throw new TimeoutException("no shard has come within the wait");
             }
-            TimeUnit.NANOSECONDS.timedWait(this, left);
+            next.await(left, TimeUnit.NANOSECONDS);
         }
-        Lease shard = stopped ? null : ready.iterator().next();
-        ready.remove(shard);
-        return shard;
     }
 
     synchronized List<Lease> takeAll() {

@@ -80,6 +80,10 @@ public final class TenureException extends RuntimeException {
         return kind == Kind.MISUSE && getMessage().endsWith(TOO_OLD);
     }
 
+    boolean isUnauthenticated() {
+        return status.equals("UNAUTHENTICATED");
+    }
+
     boolean isTemporary() {
         return kind == Kind.NOT_APPLIED || kind == Kind.OUTCOME_UNKNOWN;
     }

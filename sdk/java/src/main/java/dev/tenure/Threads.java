@@ -14,7 +14,7 @@ final class Threads {
     private static final ThreadPoolExecutor RENEWALS = reserve(3);
     /** The reserve for the futures of the program, whose actions may block. */
     private static final ThreadPoolExecutor NOTICES = reserve(1);
-    private static final List<ThreadPoolExecutor> RESERVES = List.of(RENEWALS, NOTICES, Cutoff.TIMER);
+    private static final List<ThreadPoolExecutor> RESERVES = List.of(RENEWALS, NOTICES);
     private static int users;
 
     private Threads() {}
@@ -46,6 +46,7 @@ final class Threads {
                 reserve.allowCoreThreadTimeOut(false);
                 reserve.prestartAllCoreThreads();
             }
+            Cutoff.TIMER.reserve(true);
             return true;
         } catch (OutOfMemoryError noThread) {
             return false;
@@ -54,6 +55,7 @@ final class Threads {
 
     private static synchronized void releaseReserve() {
         if (--users == 0) {
+            Cutoff.TIMER.reserve(false);
             RESERVES.forEach(reserve -> reserve.allowCoreThreadTimeOut(true));
         }
     }

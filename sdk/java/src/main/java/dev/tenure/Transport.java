@@ -22,6 +22,7 @@ final class Transport {
     /** The files for TLS, or null if no URL uses it. */
     final TlsFiles files;
     final Warnings warnings = new Warnings();
+    final LossLog losses = new LossLog();
     final Pace.Latency latency = new Pace.Latency();
     final Order order;
     final Pool pool;

@@ -18,7 +18,7 @@ final class Warnings {
     /** Logs a message, unless one of this kind is recent. */
     void warn(String kind, String message) {
         if (isDue(kind)) {
-            System.getLogger("dev.tenure").log(System.Logger.Level.WARNING, message);
+            Log.warn(message);
         }
     }
 
