@@ -1,18 +1,23 @@
 //! The Rust application of the election matrix, whose protocol is in sdk-tests/README.md.
 //!
-//! `election-app ENDPOINTS NAME HOLDER DURATION_MS FAULT [released]`
+//! `election-app ENDPOINTS NAME HOLDER DURATION_MS FAULT [older|released]`
 
 use std::{
+    error::Error,
+    path::PathBuf,
     sync::LazyLock,
     thread,
     time::{Duration, UNIX_EPOCH},
 };
 
-use tenure_client::{Cancellation, Client, LeaderElection, LeaderState, RunError, RunOutcome};
+use rustix::process::{Resource, Rlimit, setrlimit};
+use tenure_client::{Cancellation, Client, LeaderElection, LeaderState, RunError, RunOutcome, Term};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::sleep,
 };
+
+const DEFAULT_DURATION: Duration = Duration::from_secs(15);
 
 static STEP: LazyLock<Duration> = LazyLock::new(|| {
     Duration::from_millis(
@@ -20,41 +25,48 @@ static STEP: LazyLock<Duration> = LazyLock::new(|| {
     )
 });
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let [endpoints, name, holder, duration, fault, options @ ..] = &args[..] else {
-        return Err("usage: election-app ENDPOINTS NAME HOLDER DURATION_MS FAULT [released]".into());
+    let [endpoints, name, holder, duration, fault, calls @ ..] = &args[..] else {
+        return Err("usage: election-app ENDPOINTS NAME HOLDER DURATION_MS FAULT [older|released]".into());
     };
+    let calls = calls.first().map(String::as_str);
     let duration = Duration::from_millis(duration.parse()?);
     let client = Client::builder().endpoints(endpoints.split(',')).build()?;
-    let election = client.election(name).holder(holder).duration(duration);
-    let election = if options.is_empty() { election.release_on_panic(false) } else { election }.build()?;
+    let mut election = client.election(name).holder(holder);
+    if duration != DEFAULT_DURATION {
+        election = election.duration(duration);
+    }
+    if calls == Some("older") {
+        election = election.release_on_panic(false);
+    }
+    if fault == "sick" {
+        let file = PathBuf::from(std::env::var("ELECTION_SICK_FILE")?);
+        election =
+            election.health_check(move || std::future::ready(if file.exists() { Err("sick".into()) } else { Ok(()) }));
+    }
+    let app = App { client, election: election.build()?, fault: fault.clone(), duration };
     let runtime = match fault.as_str() {
         "block" => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
         _ => tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?,
     };
     runtime.block_on(async {
         if fault == "observe" {
-            return Ok(observe(&election, !options.is_empty()).await?);
+            return Ok(observe(&app.election, calls == Some("released")).await?);
         }
         let mut terminate = signal(SignalKind::terminate())?;
         println!("campaigning");
-        loop {
-            let cancel = async { terminate.recv().await.unwrap_or_default() };
-            let start = |stop, token| Work { election: election.clone(), stop, token }.run(fault.clone(), duration);
-            // Past the lease's deadline the work is aborted at once, so only this callback can stop slowly.
-            let stopped = || {
-                if fault == "slow-stop" {
-                    println!("stopping");
-                    thread::sleep(duration / 2);
-                }
-            };
-            match election.run(cancel, start, stopped, |_| ()).await {
-                Ok(RunOutcome::Cancelled) => break,
-                Ok(_) | Err(RunError::StillRunning) => {}
-                Err(error) => return Err(error.into()),
+        let shutdown = async {
+            terminate.recv().await;
+            if fault == "close" {
+                app.client.release_all().await.expect("the cluster responds");
             }
+        };
+        match calls {
+            None => app.run_until(shutdown).await?,
+            Some(_) => app.run_older(shutdown).await?,
         }
+        app.client.settled().await;
         println!("shut down");
         Ok(())
     })
@@ -77,46 +89,149 @@ async fn observe(election: &LeaderElection, is_released: bool) -> Result<(), ten
     }
 }
 
-struct Work {
+#[derive(Clone)]
+struct App {
+    client: Client,
     election: LeaderElection,
-    stop: Cancellation,
-    token: u64,
+    fault: String,
+    duration: Duration,
 }
 
-impl Work {
-    async fn run(self, fault: String, duration: Duration) {
-        let fault_time = now() + Duration::from_millis(300);
-        while self.step() {
-            match fault.as_str() {
+/// What the work gets from `run_until` or from `run`.
+enum Lead {
+    Term(Term),
+    Older(Cancellation, u64),
+}
+
+impl Lead {
+    fn token(&self) -> u64 {
+        match self {
+            Self::Term(term) => term.token(),
+            Self::Older(_, token) => *token,
+        }
+    }
+
+    fn is_cancelled(&self) -> bool {
+        match self {
+            Self::Term(term) => term.is_cancelled(),
+            Self::Older(stop, _) => stop.is_cancelled(),
+        }
+    }
+
+    fn is_leader(&self) -> bool {
+        !self.is_cancelled() || matches!(self, Self::Term(term) if term.is_leader())
+    }
+}
+
+impl App {
+    async fn run_until(&self, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+        let work = |term: Term| {
+            let app = self.clone();
+            async move {
+                if app.fault == "slow-stop" {
+                    // Past the lease's deadline the task is aborted at once, so only a blocking step can stop slowly.
+                    let own = term.clone();
+                    return Ok(term.spawn_blocking(move || app.stop_slowly(&Lead::Term(own))).await?);
+                }
+                app.work(Lead::Term(term)).await;
+                Ok(())
+            }
+        };
+        match self.election.run_until(shutdown, work).await {
+            Err(RunError::StillRunning) if self.fault == "stuck" => {
+                println!("still running");
+                if self.election.check_health(Duration::ZERO).is_err() {
+                    println!("unhealthy");
+                }
+                std::future::pending().await
+            }
+            // The step has outlasted the second for which a shutdown waits, and the runtime waits for the rest.
+            Err(RunError::StillRunning) if self.fault == "slow-stop" => Ok(()),
+            ended => ended,
+        }
+    }
+
+    async fn run_older(&self, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+        let mut shutdown = std::pin::pin!(shutdown);
+        loop {
+            let start = |stop, token| self.clone().work(Lead::Older(stop, token));
+            // Past the lease's deadline the work is aborted at once, so only this callback can stop slowly.
+            let stopped = || {
+                if self.fault == "slow-stop" {
+                    println!("stopping");
+                    thread::sleep(self.duration / 2);
+                }
+            };
+            match self.election.run(&mut shutdown, start, stopped, |_| ()).await {
+                Ok(RunOutcome::Cancelled) => return Ok(()),
+                Ok(_) | Err(RunError::StillRunning) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    async fn work(self, lead: Lead) {
+        let fault_time = now() + Duration::from_millis(if self.fault == "full-heap" { 1000 } else { 300 });
+        while self.step(&lead) || self.fault == "stuck" {
+            match self.fault.as_str() {
                 "block" | "block-one" if now() > fault_time => thread::sleep(*STEP),
-                "panic" if now() > fault_time => self.panic_during_step(duration / 4).await,
+                "stuck" => thread::sleep(*STEP),
+                "panic" if now() > fault_time => panic_during_step(lead.token(), self.duration / 4).await,
+                "full-heap" if now() > fault_time => fill_heap(),
+                "close" => long_step(lead.token(), self.duration / 5).await,
                 _ => sleep(*STEP).await,
             }
         }
     }
 
-    /// Works if any query says that this process leads. Tells whether to continue.
-    fn step(&self) -> bool {
-        let time = now();
-        if self.election.is_leader() || !self.stop.is_cancelled() {
-            println!("working {} {}", time.as_micros(), self.token);
+    fn stop_slowly(&self, lead: &Lead) {
+        while self.step(lead) {
+            thread::sleep(*STEP);
         }
-        !self.stop.is_cancelled()
+        println!("stopping");
+        thread::sleep(self.duration / 4);
     }
 
-    async fn panic_during_step(&self, length: Duration) {
-        let end = now() + length;
-        let token = self.token;
-        // The runtime waits for this step before the process exits.
-        tokio::task::spawn_blocking(move || {
-            while let Some(time) = Some(now()).filter(|time| *time < end) {
-                println!("working {} {token}", time.as_micros());
-                thread::sleep(*STEP);
-            }
-        });
-        sleep(10 * *STEP).await;
-        panic!("the injected fault");
+    /// Works if any query says that this process leads. Tells whether to continue.
+    fn step(&self, lead: &Lead) -> bool {
+        let time = now();
+        if self.election.is_leader() || lead.is_leader() {
+            println!("working {} {}", time.as_micros(), lead.token());
+        }
+        !lead.is_cancelled()
     }
+}
+
+/// Works for some time without any check.
+async fn long_step(token: u64, length: Duration) {
+    let end = now() + length;
+    while now() < end {
+        println!("working {} {token}", now().as_micros());
+        sleep(*STEP).await;
+    }
+}
+
+async fn panic_during_step(token: u64, length: Duration) {
+    let end = now() + length;
+    // The runtime waits for this step before the process exits.
+    tokio::task::spawn_blocking(move || {
+        while let Some(time) = Some(now()).filter(|time| *time < end) {
+            println!("working {} {token}", time.as_micros());
+            thread::sleep(*STEP);
+        }
+    });
+    sleep(10 * *STEP).await;
+    panic!("the injected fault");
+}
+
+/// Allocates until that fails, which aborts the process.
+fn fill_heap() {
+    const LIMIT: usize = 256 << 20;
+    let limit = Some(LIMIT as u64);
+    setrlimit(Resource::Data, Rlimit { current: limit, maximum: limit }).expect("a limit can be lowered");
+    let blocks: Vec<_> = (0..=LIMIT >> 20).map(|_| Vec::<u8>::with_capacity(1 << 20)).collect();
+    std::hint::black_box(blocks);
+    panic!("the limit of the heap has no effect");
 }
 
 fn now() -> Duration {

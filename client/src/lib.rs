@@ -22,7 +22,7 @@
 //! let lease = client.lease("nightly-report").acquire().await?;
 //! tokio::select! {
 //!     () = write_report(lease.token()) => println!("done"),
-//!     // Returns before anybody else can hold the lease.
+//!     // Returns before anybody else can hold the lease, unless it is revoked, force-deleted or reclaimed.
 //!     reason = lease.lost() => println!("stop working: {reason}"),
 //! }
 //! lease.release().await?;
@@ -59,21 +59,25 @@
 //! [`LeaseBuilder::once`] gives the run of a due time to one of several machines, until one has completed it.
 //!
 //! # An election
-//! [`Client::election`] waits until this process leads:
+//! [`LeaderElection::run_until`] runs your work whenever this process leads, until a shutdown:
 //!
 //! ```no_run
-//! # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
-//! let leadership = client.election("main").data("10.0.0.1:8080").campaign().await?;
-//! while leadership.is_leader() {
-//!     // A piece of work, with leadership.token().
-//! }
-//! leadership.resign().await?;
+//! # async fn example(client: tenure_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+//! # let shutdown = std::future::pending();
+//! let election = client.election("main").build()?;
+//! let work = |term: tenure_client::Term| async move {
+//!     while !term.is_cancelled() {
+//!         write_report(term.token()).await;
+//!     }
+//!     Ok(())
+//! };
+//! election.run_until(shutdown, work).await?;
 //! # Ok(())
 //! # }
+//! # async fn write_report(token: u64) {}
 //! ```
 //!
-//! [`LeaderElection::run_until`] runs your work in each term until a shutdown, and [`LeaderElection::observe`] watches
-//! who leads. [`testing::TestServer`] starts a real server for your tests.
+//! [`LeaderElection::observe`] watches who leads. [`testing::TestServer`] starts a real server for your tests.
 //!
 //! # A heartbeat
 //! [`Client::heartbeat`] shows others that a node is alive, and [`Client::nodes`] is their view of all nodes:
@@ -171,7 +175,6 @@ pub use held::{
 };
 pub use recipes::{
     election::{ElectionBuilder, LeaderElection},
-    election_run::{RunError, RunOutcome, WorkResult},
     election_status::{ElectionState, ElectionStatus, StuckLeader},
     fencing::{FencedError, FencedWriter},
     heartbeat::{Heartbeat, HeartbeatBuilder, HeartbeatStatus},
@@ -182,6 +185,7 @@ pub use recipes::{
     once::{RunAttempt, RunStep},
     safe_name::safe_name,
     shard_group::ShardGroup,
+    supervisor::{RunError, RunOutcome, WorkResult},
 };
 pub use transport::{silence::Silence, tls::Tls};
 
@@ -215,6 +219,8 @@ mod guides {
         struct LeaderElection;
         #[doc = include_str!("../../docs/locks-and-cron.md")]
         struct Locks;
+        #[doc = include_str!("../../docs/reference/election-helper.md")]
+        struct ElectionHelper;
         #[doc = include_str!("../../docs/testing.md")]
         struct Testing;
     }

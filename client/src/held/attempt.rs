@@ -227,7 +227,7 @@ impl LeaseAttempt {
     pub async fn give_up(mut self) -> Result<(), Error> {
         match std::mem::replace(&mut self.state, State::Decided) {
             State::Acquiring(stream) if stream.is_undecided() => (*stream).give_up().await,
-            State::Claiming(token, _) => self.raw.release_hedged(self.release_of(token)).await,
+            State::Claiming(token, _) => self.raw.release_hedged(self.release_of(token)).await.map(drop),
             State::Begin | State::Acquiring(_) | State::Decided => Ok(()),
         }
     }

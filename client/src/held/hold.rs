@@ -44,6 +44,9 @@ pub enum LostReason {
     #[doc(hidden)]
     #[deprecated(note = "`Leadership::proclaim` keeps its token, so this never happens")]
     Superseded,
+    /// The leader's [health check](crate::ElectionBuilder::health_check) has failed, so it has stopped its work and
+    /// resigned.
+    Unhealthy,
 }
 
 impl LostReason {
@@ -66,6 +69,7 @@ impl fmt::Display for LostReason {
             Self::Released => f.write_str("it was released"),
             Self::Dropped => f.write_str("its guard was dropped"),
             Self::Yielded => f.write_str("it was asked to yield, and has stepped down"),
+            Self::Unhealthy => f.write_str("its health check has failed, and it has stepped down"),
             #[allow(deprecated, reason = "programs of the first release match on it")]
             Self::Superseded => f.write_str("it was superseded"),
         }
@@ -147,6 +151,17 @@ struct State {
     /// The stream on which a renewal awaits its response. It knows why that is late.
     renewing_on: Option<RenewStream>,
     result: Option<Box<HoldResult>>,
+    callback: Callback,
+}
+
+/// The state of the work that an election runs under a hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Callback {
+    /// There is none, or it has ended in a way that permits a release.
+    None,
+    Running,
+    /// It has panicked or was aborted, so threads that it started may still run.
+    Failed,
 }
 
 /// A lease, its holder and the token of the hold.
@@ -174,6 +189,7 @@ impl Hold {
             error: None,
             renewing_on: None,
             result: None,
+            callback: Callback::None,
         };
         let (state, ended, yield_requested) = (Mutex::new(state), CancellationToken::new(), CancellationToken::new());
         Self { namespace, name, holder, token, terms, clock, state, ended, yield_requested }
@@ -224,7 +240,8 @@ impl Hold {
     pub(crate) fn until_deadline(&self) -> Duration {
         let state = self.state();
         let lasts = state.lost.as_ref().is_none_or(|reason| {
-            matches!(reason, LostReason::NotRenewed(_) | LostReason::Dropped) || reason.is_preempted()
+            matches!(reason, LostReason::NotRenewed(_) | LostReason::Dropped | LostReason::Released)
+                || reason.is_preempted()
         });
         if lasts && !state.released { self.clock.readings().until(state.deadline) } else { Duration::ZERO }
     }
@@ -260,6 +277,23 @@ impl Hold {
 
     pub(crate) fn set_result(&self, result: HoldResult) {
         self.state().result = Some(Box::new(result));
+    }
+
+    pub(crate) fn callback(&self) -> Callback {
+        self.state().callback
+    }
+
+    pub(crate) fn set_callback(&self, callback: Callback) {
+        self.state().callback = callback;
+    }
+
+    /// Moves the deadline to now, if it is later. Work that still runs is overdue from then on.
+    pub(crate) fn end_deadline(&self) {
+        let mut state = self.state();
+        let now = self.clock.readings();
+        if !now.until(state.deadline).is_zero() {
+            state.deadline = now;
+        }
     }
 
     /// Returns why the hold has ended. It reads the clock, and ends a hold whose time is up, so that no caller depends
@@ -323,12 +357,27 @@ impl Hold {
 
     /// Ends the hold. The first reason stays.
     pub(crate) fn lose(&self, reason: LostReason) {
+        let is_released = matches!(reason, LostReason::Released);
+        self.end(reason, is_released);
+    }
+
+    /// Ends the hold as a release does, but its deadline remains: the release itself waits for the work.
+    pub(crate) fn announce_release(&self) {
+        self.end(LostReason::Released, false);
+    }
+
+    fn end(&self, reason: LostReason, is_released: bool) {
         let mut state = self.state();
-        state.released |= matches!(reason, LostReason::Released);
-        state.lost.get_or_insert(reason);
+        let is_loss = state.lost.is_none() && matches!(reason, LostReason::NotRenewed(_) | LostReason::Ended { .. });
+        state.released |= is_released;
+        state.lost.get_or_insert_with(|| reason.clone());
         state.renewing_on = None;
         drop(state);
         self.ended.cancel();
+        if is_loss {
+            let Self { namespace, name, token, .. } = self;
+            tracing::warn!(target: "tenure_client::lease", namespace, name, token, %reason, "the lease is lost");
+        }
     }
 }
 

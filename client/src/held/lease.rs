@@ -30,6 +30,7 @@ use crate::{
         stall,
     },
     raw::{bid::check_successor, client::RawClient},
+    transport::retry::Released,
 };
 
 /// A lease that this process holds. It is renewed in the background until it is released, lost or dropped.
@@ -156,8 +157,9 @@ impl Lease {
 
     /// Tells whether this process holds the lease, by the clock as it is now. Once false, it stays false.
     ///
-    /// `true` means that nobody else held the lease when the clock was read. The process can be paused right after
-    /// that, and act too late: only the token protects against this.
+    /// `true` means that nobody else held the lease when the clock was read, unless it was revoked, force-deleted or
+    /// reclaimed since the last renewal. The process can also be paused right after the call, and act too late. Only
+    /// the token protects against these.
     #[must_use]
     pub fn is_held(&self) -> bool {
         !self.hold.until_give_up().is_zero()
@@ -353,9 +355,11 @@ impl Lease {
     }
 
     fn begin_release(&self, request: ReleaseRequest) -> Release {
+        // This also logs a loss that no timer has noticed yet.
+        let was_held = self.hold.lost().is_none();
         let is_given_up = self.hold.is_given_up();
         self.end(LostReason::Released);
-        Release { raw: self.raw.clone(), request, is_given_up }
+        Release { raw: self.raw.clone(), request, is_given_up, was_held }
     }
 
     /// Stops the renewals, and leaves the lease to expire.
@@ -390,15 +394,20 @@ struct Release {
     raw: RawClient,
     request: ReleaseRequest,
     is_given_up: bool,
+    was_held: bool,
 }
 
 impl Release {
     async fn send(self) -> Result<(), Error> {
         let released = self.raw.release_hedged(self.request.clone()).await;
+        if self.was_held && matches!(released, Ok(Released::Before)) {
+            let ReleaseRequest { namespace, name, token, .. } = &self.request;
+            tracing::warn!(target: "tenure_client::lease", namespace, name, token, "the lease had ended before its release, so it was probably lost");
+        }
         if self.is_given_up && is_unanswered(&released) {
             release_until_answered(&self.raw, self.request, Duration::ZERO);
         }
-        released
+        released.map(drop)
     }
 
     fn spawn(self) -> Option<JoinHandle<Result<(), Error>>> {

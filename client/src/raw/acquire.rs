@@ -263,7 +263,7 @@ impl AcquireStream {
         if !self.retry.may_be_sent() {
             return Ok(());
         }
-        self.raw.release_hedged(release_of(self.request)).await
+        self.raw.release_hedged(release_of(self.request)).await.map(drop)
     }
 
     /// Tells whether the cluster may hold something for this call that the caller has not taken.

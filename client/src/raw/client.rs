@@ -13,7 +13,7 @@ use crate::{
     raw::bid::check_subleases,
     transport::{
         channel::AttemptChannel,
-        retry::{Call, Effect, Retry, next_message},
+        retry::{Call, Effect, Released, Retry, next_message},
         shared::{Transport, access_service, cluster_service, lease_service, with_timeout},
     },
 };
@@ -142,7 +142,7 @@ impl RawClient {
     }
 
     /// Releases with hedges. It returns no outcome, because the attempt that responds first may be the second to apply.
-    pub(crate) async fn release_hedged(&self, request: v1::ReleaseRequest) -> Result<(), Error> {
+    pub(crate) async fn release_hedged(&self, request: v1::ReleaseRequest) -> Result<Released, Error> {
         let call = Call::new("release", &request.namespace, &request.name, Effect::Idempotent);
         Retry::new(&self.transport, call, self.transport.request_timeout).release(request).await
     }

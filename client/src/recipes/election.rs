@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 use crate::{
     base::{
         cause::Cause,
+        code::Code,
         error::Error,
         info::{LeaseInfo, LeaseState},
         setters::setters,
@@ -19,6 +20,7 @@ use crate::{
     held::attempt::Step,
     raw::bid::Bid,
     recipes::{
+        candidate_health::{CheckFunction, HealthCheck},
         election_status::{ElectionState, ElectionStatus, StuckLeader, Tracker},
         leader_watch::{Leader, LeaderWatch},
         leadership::Leadership,
@@ -29,6 +31,10 @@ const DEFAULT_DURATION: Duration = Duration::from_secs(15);
 /// The factor by which the renew deadline must exceed the retry period, so that one slow renewal does not end the
 /// leadership. It is that of client-go.
 const RETRY_FACTOR: f64 = 1.2;
+/// The time for which `campaign` and `run` wait for rejected credentials to be replaced. Kubernetes needs up to about
+/// 90 s to update a mounted secret.
+pub(super) const CREDENTIAL_WAIT: Duration = Duration::from_secs(120);
+const SECOND: Duration = Duration::from_secs(1);
 
 /// The settings of a candidate; made by [`Client::election`]. The defaults are those of client-go.
 #[derive(Clone, Debug)]
@@ -44,6 +50,10 @@ pub struct ElectionBuilder {
     retry_period: Option<Duration>,
     bid: Bid,
     release_on_panic: Option<bool>,
+    check: Option<CheckFunction>,
+    check_interval: Duration,
+    check_timeout: Option<Duration>,
+    check_failures: u32,
 }
 
 impl Client {
@@ -64,6 +74,10 @@ impl Client {
             retry_period: None,
             bid: Bid::default(),
             release_on_panic: None,
+            check: None,
+            check_interval: SECOND,
+            check_timeout: None,
+            check_failures: 1,
         }
     }
 }
@@ -100,6 +114,25 @@ impl ElectionBuilder {
         /// which gives them time to stop, and a revocation gives the work that time before its abort. Default: yes for
         /// [`LeaderElection::run`], no for [`LeaderElection::run_until`].
         release_on_panic(release: bool) => release_on_panic = Some(release);
+        /// Sets the time from the end of one [health check](Self::health_check) to the start of the next. Default: 1 s.
+        health_check_interval(interval: Duration) => check_interval = interval;
+        /// Sets the time after which a health check has failed. Default: a third of the duration, and at least 1 s.
+        health_check_timeout(timeout: Duration) => check_timeout = Some(timeout);
+        /// Sets the number of consecutive failed health checks after which a leader steps down. A standby leaves the
+        /// queue after one. Default: 1.
+        health_check_failures(failures: u32) => check_failures = failures;
+    }
+
+    /// Lets this candidate lead only while `check` returns `Ok`. An unhealthy leader cancels its work and resigns, and
+    /// an unhealthy standby does not campaign. A check that panics or times out has failed. Default: no check.
+    ///
+    /// It needs [`LeaderElection::run_until`] or [`LeaderElection::run`], because `campaign` cannot stop your work.
+    pub fn health_check<Check>(mut self, check: impl Fn() -> Check + Send + Sync + 'static) -> Self
+    where
+        Check: Future<Output = Result<(), Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
+    {
+        self.check = Some(CheckFunction::new(check));
+        self
     }
 
     /// Waits until this process leads. Dropping the future withdraws the candidate.
@@ -114,7 +147,7 @@ impl ElectionBuilder {
     ///
     /// # Errors
     /// [`Error::Misuse`] unless duration > renew deadline > 1.2 × retry period > 0, neither the name nor the holder is
-    /// empty, and neither `drain` nor `preempt_after` is above 24 h.
+    /// empty, neither `drain` nor `preempt_after` is above 24 h, and no setting of the health check is zero.
     pub fn build(self) -> Result<LeaderElection, Error> {
         let renew_deadline = self.renew_deadline.unwrap_or(self.duration * 2 / 3);
         let retry_period = self.retry_period.unwrap_or(self.duration * 2 / 15);
@@ -133,6 +166,16 @@ impl ElectionBuilder {
             ));
         }
         self.bid.check("election", false)?;
+        let timeout = self.check_timeout.unwrap_or(SECOND.max(self.duration / 3));
+        if self.check_interval.is_zero() || timeout.is_zero() || self.check_failures == 0 {
+            return misuse("the interval, timeout and failures of the health check must be greater than zero".into());
+        }
+        let health_check = self.check.map(|function| HealthCheck {
+            function,
+            interval: self.check_interval,
+            timeout,
+            failures: self.check_failures,
+        });
         let holder = self.holder.unwrap_or_else(|| self.client.unique_holder());
         let Self { client, namespace, name, data, duration, bid, release_on_panic, .. } = self;
         Ok(LeaderElection {
@@ -146,6 +189,7 @@ impl ElectionBuilder {
             retry_period,
             bid,
             release_on_panic,
+            health_check,
             tracker: Arc::default(),
         })
     }
@@ -165,7 +209,8 @@ pub struct LeaderElection {
     pub(super) retry_period: Duration,
     bid: Bid,
     pub(super) release_on_panic: Option<bool>,
-    tracker: Arc<Tracker>,
+    pub(super) health_check: Option<HealthCheck>,
+    pub(super) tracker: Arc<Tracker>,
 }
 
 impl LeaderElection {
@@ -183,12 +228,27 @@ impl LeaderElection {
     ///
     /// # Errors
     /// [`Error::Misuse`], and [`Error::Refused`] for a reason that waiting does not cure, such as a full namespace.
+    /// Credentials that the cluster has accepted before are retried for two minutes, in case their replacement is late.
     pub async fn campaign(&self) -> Result<Leadership, Error> {
+        if self.health_check.is_some() {
+            return Err(Error::misuse("election", "campaign cannot follow a health check: call run_until instead"));
+        }
+        self.wait_until_elected(CREDENTIAL_WAIT).await
+    }
+
+    /// Campaigns. Once the cluster has accepted this candidate, rejected credentials are retried for `credential_wait`.
+    pub(super) async fn wait_until_elected(&self, credential_wait: Duration) -> Result<Leadership, Error> {
         let mut attempt = self.lease().wait_forever().begin()?;
         let campaign = self.tracker.begin_campaign();
+        let clock = &self.client.transport().clock;
+        let mut rejected_since = None;
         loop {
             let step = attempt.next().await;
-            campaign.set_error(step.as_ref().err());
+            campaign.note_response(step.as_ref().err());
+            let is_rejected = step.as_ref().is_err_and(|error| error.failure().code == Code::Unauthenticated);
+            rejected_since = is_rejected.then(|| rejected_since.unwrap_or_else(|| clock.readings()));
+            let awaits_credentials = campaign.was_accepted()
+                && rejected_since.is_some_and(|since| clock.readings().elapsed_max(since) < credential_wait);
             match step {
                 Ok(Step::Held(lease)) => {
                     let running = campaign.elected(lease.hold());
@@ -201,7 +261,9 @@ impl LeaderElection {
                 Ok(Step::Denied(_)) => {}
                 // A proxy without a route answers so for a while.
                 Err(error @ Error::Misuse(_)) if !error.failure().wrong_setting => return Err(error),
-                Err(error @ Error::Refused(_)) if error.failure().retry_after.is_none() => return Err(error),
+                Err(error @ Error::Refused(_)) if error.failure().retry_after.is_none() && !awaits_credentials => {
+                    return Err(error);
+                }
                 Err(error) => {
                     tracing::warn!(target: "tenure_client::election", election = self.name, %error, "cannot campaign; trying again");
                     tokio::time::sleep(self.client.transport().random.jitter(self.retry_period)).await;
@@ -262,8 +324,9 @@ impl LeaderElection {
     /// cannot reach the cluster, because a restart would not help it. The check reads the clock, and sends nothing.
     ///
     /// # Errors
-    /// [`StuckLeader`] if a lease expired more than `tolerance` ago and its work is still running. After
-    /// [`campaign`](Self::campaign), the work counts as running until the [`Leadership`] is resigned or dropped.
+    /// [`StuckLeader`] if work is still running more than `tolerance` after its lease expired, or after
+    /// [`RunError::StillRunning`](crate::RunError::StillRunning). After [`campaign`](Self::campaign), the work counts as
+    /// running until the [`Leadership`] is resigned or dropped.
     pub fn check_health(&self, tolerance: Duration) -> Result<(), StuckLeader> {
         self.tracker.check_health(tolerance)
     }

@@ -3,11 +3,17 @@
 //! **Invariant**: the state is computed from the clock at each query, so it is correct while the runtime is blocked.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
-use crate::{base::error::Error, held::hold::Hold};
+use crate::{
+    base::error::Error,
+    held::hold::{Callback, Hold},
+};
 
 /// Tells what a candidate is doing.
 #[non_exhaustive]
@@ -21,6 +27,8 @@ pub enum ElectionState {
     Leading,
     /// It has lost the lease, and its work has not ended yet.
     Stopping,
+    /// It does not campaign, because its [health check](crate::ElectionBuilder::health_check) has not passed.
+    Unhealthy,
 }
 
 /// A snapshot of a candidate; returned by [`LeaderElection::status`](crate::LeaderElection::status).
@@ -42,7 +50,7 @@ pub struct ElectionStatus {
 /// The failure of [`LeaderElection::check_health`](crate::LeaderElection::check_health).
 #[non_exhaustive]
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the lease with token {token} expired {overdue:.1?} ago, but its work is still running; restart this process")]
+#[error("the lease with token {token} ended {overdue:.1?} ago, but its work is still running; restart this process")]
 pub struct StuckLeader {
     /// The token of the lease.
     pub token: u64,
@@ -52,7 +60,29 @@ pub struct StuckLeader {
 
 /// Exists for as long as the work of one term runs.
 #[derive(Debug)]
-pub(super) struct RunningWork(Arc<Hold>);
+pub(super) struct RunningWork {
+    hold: Arc<Hold>,
+    /// Set if the lease may be released once the work and its steps have ended.
+    may_release: AtomicBool,
+}
+
+impl RunningWork {
+    /// Makes [`Client::release_all`](crate::Client::release_all) wait for this work.
+    pub(super) fn begin_callback(&self, release_on_panic: bool) {
+        self.may_release.store(release_on_panic, Ordering::Relaxed);
+        self.hold.set_callback(Callback::Running);
+    }
+
+    pub(super) fn note_return(&self) {
+        self.may_release.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Drop for RunningWork {
+    fn drop(&mut self) {
+        self.hold.set_callback(if *self.may_release.get_mut() { Callback::None } else { Callback::Failed });
+    }
+}
 
 /// The state that the clones of a candidate share.
 #[derive(Debug, Default)]
@@ -61,6 +91,10 @@ pub(super) struct Tracker(Mutex<Tracked>);
 #[derive(Debug, Default)]
 struct Tracked {
     campaigns: usize,
+    /// The number of calls that wait for the health check to pass.
+    unhealthy: usize,
+    /// Set once the cluster has queued or elected this candidate.
+    was_accepted: bool,
     terms: u64,
     last_error: Option<Error>,
     /// There are several only if stuck work has outlived its term.
@@ -77,6 +111,11 @@ impl Tracker {
         Campaign(self)
     }
 
+    pub(super) fn begin_unhealthy(&self) -> Unhealthy<'_> {
+        self.lock().unhealthy += 1;
+        Unhealthy(self)
+    }
+
     pub(super) fn status(&self) -> ElectionStatus {
         let tracked = self.lock();
         let newest = tracked.unreleased().last();
@@ -85,6 +124,7 @@ impl Tracker {
             Some(_) if !remaining.is_zero() => ElectionState::Leading,
             Some(_) => ElectionState::Stopping,
             None if tracked.campaigns > 0 => ElectionState::Campaigning,
+            None if tracked.unhealthy > 0 => ElectionState::Unhealthy,
             None => ElectionState::Idle,
         };
         let token = newest.filter(|_| state == ElectionState::Leading).map(|hold| hold.token);
@@ -102,7 +142,7 @@ impl Tracker {
 impl Tracked {
     /// Returns the holds whose work is running and has not resigned, the oldest first.
     fn unreleased(&self) -> impl Iterator<Item = Arc<Hold>> {
-        let holds = self.work.iter().filter_map(Weak::upgrade).map(|work| Arc::clone(&work.0));
+        let holds = self.work.iter().filter_map(Weak::upgrade).map(|work| Arc::clone(&work.hold));
         holds.filter(|hold| hold.since_deadline().is_some())
     }
 }
@@ -111,12 +151,18 @@ impl Tracked {
 pub(super) struct Campaign<'a>(&'a Tracker);
 
 impl Campaign<'_> {
-    pub(super) fn set_error(&self, error: Option<&Error>) {
-        self.0.lock().last_error = error.cloned();
+    pub(super) fn note_response(&self, error: Option<&Error>) {
+        let mut tracked = self.0.lock();
+        tracked.last_error = error.cloned();
+        tracked.was_accepted |= error.is_none();
+    }
+
+    pub(super) fn was_accepted(&self) -> bool {
+        self.0.lock().was_accepted
     }
 
     pub(super) fn elected(&self, hold: &Arc<Hold>) -> Arc<RunningWork> {
-        let work = Arc::new(RunningWork(Arc::clone(hold)));
+        let work = Arc::new(RunningWork { hold: Arc::clone(hold), may_release: AtomicBool::new(true) });
         let mut tracked = self.0.lock();
         tracked.terms += 1;
         tracked.work.retain(|earlier| earlier.strong_count() > 0);
@@ -128,5 +174,14 @@ impl Campaign<'_> {
 impl Drop for Campaign<'_> {
     fn drop(&mut self) {
         self.0.lock().campaigns -= 1;
+    }
+}
+
+/// A wait for the health check to pass. Dropping it ends it.
+pub(super) struct Unhealthy<'a>(&'a Tracker);
+
+impl Drop for Unhealthy<'_> {
+    fn drop(&mut self) {
+        self.0.lock().unhealthy -= 1;
     }
 }

@@ -44,7 +44,8 @@ impl Leadership {
         self.lease.yield_requested().await;
     }
 
-    /// Returns a signal that fires when the leadership ends, before anybody else leads.
+    /// Returns a signal that fires when the leadership ends. It fires before anybody else leads, except after a
+    /// revocation, a forced deletion or a reclaim: only the fencing token protects against those.
     #[must_use]
     pub fn cancellation(&self) -> Cancellation {
         self.lease.cancellation()
@@ -99,7 +100,8 @@ impl Term {
         self.lease.token()
     }
 
-    /// Tells whether the work must stop, because of a loss, a request to yield or a shutdown. It reads the clock.
+    /// Tells whether the work must stop, because of a loss, a request to yield, a failed health check or a shutdown.
+    /// It reads the clock.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         self.stop.is_cancelled()

@@ -1,5 +1,6 @@
 //! What is built on leases: elections, heartbeats, runs, sets and groups.
 
+mod candidate_health;
 pub(crate) mod election;
 pub(crate) mod election_run;
 pub(crate) mod election_status;
@@ -12,3 +13,5 @@ pub(crate) mod nodes;
 pub(crate) mod once;
 pub(crate) mod safe_name;
 pub(crate) mod shard_group;
+pub(crate) mod supervisor;
+mod term_policy;

@@ -17,6 +17,7 @@ use std::{
 use tonic::{Status, Streaming, TimeoutExpired};
 
 use self::patience::{Patience, SHORT_TIMEOUT, SUSPICION};
+pub(crate) use self::release::Released;
 use crate::{
     base::{
         cause::Cause,

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tenure_proto::v1::ReleaseRequest;
+use tenure_proto::v1::{ReleaseRequest, release_response::Outcome};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
@@ -25,9 +25,17 @@ use crate::{
     },
 };
 
+/// Tells when a released hold has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Released {
+    /// With this call, as far as the client can tell.
+    Now,
+    Before,
+}
+
 impl Retry {
     /// Sends a release as [`Retry::send`] would, and hedges its silent attempts.
-    pub(crate) async fn release(mut self, request: ReleaseRequest) -> Result<(), Error> {
+    pub(crate) async fn release(mut self, request: ReleaseRequest) -> Result<Released, Error> {
         let transport = Arc::clone(&self.transport);
         loop {
             let (channel, limit) = self.attempt();
@@ -39,13 +47,18 @@ impl Retry {
                     transport.endpoints.move_to(&link);
                     transport.warnings.answered();
                     transport.answered(&link);
-                    return Ok(());
+                    return Ok(Released::Now);
                 }
             };
-            let Err(failure) = result else {
-                transport.warnings.answered();
-                self.note_answer();
-                return Ok(());
+            let failure = match result {
+                Ok(outcome) => {
+                    transport.warnings.answered();
+                    self.note_answer();
+                    // An earlier attempt or a hedge may have released it.
+                    let is_ours = outcome == Outcome::Released || self.in_doubt || !hedges.is_empty();
+                    return Ok(if is_ours { Released::Now } else { Released::Before });
+                }
+                Err(failure) => failure,
             };
             if hedges.iter().any(SentFlag::may_have_been_seen) {
                 self.in_doubt = true;
@@ -68,13 +81,16 @@ async fn hedge(transport: &Transport, request: &ReleaseRequest, limit: Duration,
         let sent = SentFlag::default();
         flags.push(sent.clone());
         let channel = AttemptChannel::new(transport.endpoints.channel(&link), transport.token.clone(), sent);
-        if matches!(timeout(SHORT_TIMEOUT, send(channel, request, SHORT_TIMEOUT)).await, Ok(Ok(()))) {
+        if matches!(timeout(SHORT_TIMEOUT, send(channel, request, SHORT_TIMEOUT)).await, Ok(Ok(_))) {
             return link;
         }
     }
     pending().await
 }
 
-async fn send(channel: AttemptChannel, request: &ReleaseRequest, limit: Duration) -> Result<(), Status> {
-    lease_service(channel).release(with_timeout(request.clone(), limit)).await.map(drop)
+async fn send(channel: AttemptChannel, request: &ReleaseRequest, limit: Duration) -> Result<Outcome, Status> {
+    lease_service(channel)
+        .release(with_timeout(request.clone(), limit))
+        .await
+        .map(|response| response.get_ref().outcome())
 }

@@ -25,7 +25,10 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-use self::{pem::PemFile, server_id::ServerId};
+use self::{
+    pem::{PemFile, PemSource},
+    server_id::ServerId,
+};
 use crate::base::{
     cause::{CERTIFICATE_IS_NOT, Cause, OWN_CERTIFICATE, REQUIRES_TLS, WITHOUT_TLS},
     error::Error,
@@ -45,9 +48,9 @@ const TLS_ALERT: u8 = 0x15;
 #[derive(Clone)]
 #[must_use = "the files are used when a builder gets them"]
 pub struct Tls {
-    ca_file: PathBuf,
+    ca_file: PemSource,
     /// The certificate of this client, and its key.
-    identity: Option<(PathBuf, PathBuf)>,
+    identity: Option<(PemSource, PemSource)>,
     /// The pattern for the SPIFFE ids of servers. `None`: their host names count.
     server_id: Option<String>,
     /// The last files that could be used. Only the copy that a client has made for itself has them.
@@ -64,8 +67,8 @@ struct Loaded {
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tls")
-            .field("ca_file", &shown(&self.ca_file))
-            .field("identity", &self.identity.as_ref().map(|(cert, key)| (shown(cert), shown(key))))
+            .field("ca_file", &shown(&self.ca_file.name))
+            .field("identity", &self.identity.as_ref().map(|(cert, key)| (shown(&cert.name), shown(&key.name))))
             .field("server_id", &self.server_id)
             .finish_non_exhaustive()
     }
@@ -74,14 +77,30 @@ impl fmt::Debug for Tls {
 impl Tls {
     /// Names the file with the certificates of the authorities that may sign the certificates of servers.
     pub fn new(ca_file: impl Into<PathBuf>) -> Self {
-        Self { ca_file: ca_file.into(), identity: None, server_id: None, last_good: None }
+        Self { ca_file: PemSource::file(ca_file.into()), identity: None, server_id: None, last_good: None }
+    }
+
+    /// Like [`new`](Self::new), but takes the CA certificates themselves, for example from a secret store.
+    pub fn from_pem(ca: impl AsRef<[u8]>) -> Self {
+        Self {
+            ca_file: PemSource::memory("the given CA", ca.as_ref()),
+            identity: None,
+            server_id: None,
+            last_good: None,
+        }
     }
 
     setters! {
         /// Names the certificate that this client shows to servers, and the key that belongs to it. Authorities between
         /// it and those that servers know follow it in the same file. Default: none.
         certificate(cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) =>
-            identity = Some((cert_file.into(), key_file.into()));
+            identity = Some((PemSource::file(cert_file.into()), PemSource::file(key_file.into())));
+        /// Like [`certificate`](Self::certificate), but takes the certificate and the key themselves. To replace them,
+        /// build a new client.
+        certificate_pem(cert: impl AsRef<[u8]>, key: impl AsRef<[u8]>) => identity = Some((
+            PemSource::memory("the given certificate", cert.as_ref()),
+            PemSource::memory("the given key", key.as_ref()),
+        ));
         /// Recognises servers by the SPIFFE id in their certificates, and not by their host names. An id that ends in
         /// `*`, such as `spiffe://example.org/tenure/*`, stands for all that begin like it. Default: host names count.
         server_id(id: impl Into<String>) => server_id = Some(id.into());
@@ -114,9 +133,9 @@ impl Tls {
 
     /// Reads the files, and parses them unless they are those of `previous`. Blocks the thread.
     fn load(&self, previous: Option<&Loaded>) -> Result<Loaded, String> {
-        let ca = PemFile::read(&self.ca_file)?;
+        let ca = self.ca_file.read()?;
         let identity = match &self.identity {
-            Some((cert, key)) => Some([PemFile::read(cert)?, PemFile::read(key)?]),
+            Some((cert, key)) => Some([cert.read()?, key.read()?]),
             None => None,
         };
         let mut hasher = Sha256::new();
@@ -135,7 +154,7 @@ impl Tls {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(ca.certificates()?);
         if roots.is_empty() {
-            return Err(format!("{} has no certificate of an authority", self.ca_file.display()));
+            return Err(format!("{} has no certificate of an authority", self.ca_file.name.display()));
         }
         let mut provider = rustls::crypto::aws_lc_rs::default_provider();
         // A hello has a key for the first classical group beside the post-quantum one. That of X25519 is a part of the
@@ -207,7 +226,7 @@ impl Tls {
         match certificate {
             // An authority that was made anew has the same name and another key, which is a bad signature.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-                format!("{CERTIFICATE_IS_NOT} signed by an authority in {}", self.ca_file.display())
+                format!("{CERTIFICATE_IS_NOT} signed by an authority in {}", self.ca_file.name.display())
             }
             CertificateError::NotValidForNameContext { presented, .. } if !presented.is_empty() => {
                 // The names come as `DnsName("a.example")` and `IpAddress(10.0.0.1)`.

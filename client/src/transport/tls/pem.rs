@@ -1,11 +1,39 @@
 //! Certificates and keys as people save them: in PEM from any editor or shell, and certificates in DER as well.
 
-use std::path::Path;
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use tenure_text::file::{self, tidy_pem};
 
 use crate::base::secrets::shown;
+
+/// A file, or its contents if the application has them in memory.
+#[derive(Clone)]
+pub(super) struct PemSource {
+    /// The path, or the words by which messages refer to the contents.
+    pub(super) name: PathBuf,
+    contents: Option<Arc<[u8]>>,
+}
+
+impl PemSource {
+    pub(super) fn file(path: PathBuf) -> Self {
+        Self { name: path, contents: None }
+    }
+
+    pub(super) fn memory(name: &str, contents: &[u8]) -> Self {
+        Self { name: name.into(), contents: Some(contents.into()) }
+    }
+
+    pub(super) fn read(&self) -> Result<PemFile<'_>, String> {
+        match &self.contents {
+            Some(contents) => Ok(PemFile { path: &self.name, bytes: contents.to_vec() }),
+            None => PemFile::read(&self.name),
+        }
+    }
+}
 
 /// A file and its contents.
 pub(super) struct PemFile<'a> {

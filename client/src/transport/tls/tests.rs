@@ -165,6 +165,23 @@ async fn server_without_a_host_name_is_known_by_its_one_spiffe_id_and_its_author
     }
 }
 
+#[tokio::test]
+async fn credentials_from_memory_need_no_file_and_are_never_shown() {
+    let authority = Authority::new();
+    authority.sign("server", &certificate_for("127.0.0.1"));
+    authority.sign("me", &certificate_for("me"));
+    let address = serve(authority.acceptor(true), |_| Status::permission_denied("seen"), || ()).await;
+    let [ca, cert, key] = ["ca.pem", "me.pem", "me.key"].map(|name| fs::read_to_string(authority.file(name)).unwrap());
+    drop(authority);
+    let builder =
+        |key: &str| Client::builder().endpoints([&address]).tls(Tls::from_pem(&ca).certificate_pem(&cert, key));
+    assert!(!format!("{:?}", builder(&key)).contains(key.lines().nth(1).unwrap()));
+    let error = builder(&key).build().unwrap().get("a").await.unwrap_err();
+    assert!(error.to_string().contains("seen"), "{error}");
+    let error = builder("secret").build().unwrap_err().to_string();
+    assert!(error.contains("the given key has no private key") && !error.contains("secret"), "{error}");
+}
+
 #[test]
 fn bundle_is_read_whole_however_it_was_saved() {
     let authority = Authority::new();

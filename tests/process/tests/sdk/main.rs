@@ -3,6 +3,7 @@
 mod blocking;
 mod calls;
 mod campaign_loop;
+mod candidates;
 mod clock_jumps;
 mod edge_cases;
 mod elections;
