@@ -12,7 +12,9 @@ DURATION = BOUND = 15
 
 _WORKING = re.compile(r"working (\d+) (\d+)")
 _SIGHTING = re.compile(r"(?:sees|unknown) (\d+) ?(\d*)")
-KNOWN_LINE = re.compile(r"campaigning|observing|stopping|shut down|(working|sees) \d+ \d+|unknown \d+")
+KNOWN_LINE = re.compile(
+    r"campaigning|observing|stopping|shut down|heap is free|still running|unhealthy|(working|sees) \d+ \d+|unknown \d+"
+)
 
 
 class Term(NamedTuple):
