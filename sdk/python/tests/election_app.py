@@ -8,16 +8,19 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import os
+import resource
 import signal
 import sys
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
 
 import tenure
 
 STEP = int(os.environ.get("ELECTION_STEP_MS", "10")) / 1000
-STYLE, URLS, NAME, HOLDER, DURATION_MS, FAULT, *RELEASED = sys.argv[1:]
+STYLE, URLS, NAME, HOLDER, DURATION_MS, FAULT, *CALLS = sys.argv[1:]
+RELEASED = CALLS == ["released"]
 DURATION = int(DURATION_MS) / 1000
 IS_SAFE = not RELEASED and "release_on_error" in tenure.LeaseOptions.__annotations__
 OPTIONS = {"holder": HOLDER, "duration": DURATION, **({"release_on_error": False} if IS_SAFE else {})}
@@ -31,6 +34,14 @@ def say(line: str) -> None:
     LIBC.write(1, f"{line}\n".encode(), len(line) + 1)
 
 
+def stamp(token: int) -> None:
+    """Works without any check."""
+    try:
+        say(f"working {time.time_ns() // 1000} {token}")
+    except MemoryError:
+        return
+
+
 def step(lease: tenure.Lease | tenure.aio.Lease) -> bool:
     now = time.time_ns() // 1000
     with suppress(tenure.LeaseLost):
@@ -41,16 +52,71 @@ def step(lease: tenure.Lease | tenure.aio.Lease) -> bool:
     return False
 
 
-def uninterruptible_step(token: int) -> None:
-    end = time.monotonic() + DURATION / 4
+def uninterruptible_step(token: int, length: float = DURATION / 4) -> None:
+    end = time.monotonic() + length
     while time.monotonic() < end:
-        say(f"working {time.time_ns() // 1000} {token}")
+        stamp(token)
         time.sleep(STEP)
 
 
-def inject_fault(lease: tenure.Lease | tenure.aio.Lease, elected: float) -> None:
+async def async_step(token: int) -> None:
+    end = time.monotonic() + DURATION / 5
+    while time.monotonic() < end:
+        stamp(token)
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(STEP)
+
+
+def fill_heap() -> None:
+    """Keeps the heap full for 1.5 s."""
+    time.sleep(1)
+    with open("/proc/self/statm") as statm:
+        limit = int(statm.read().split()[0]) * resource.getpagesize() + (32 << 20)
+    resource.setrlimit(resource.RLIMIT_AS, (limit, resource.RLIM_INFINITY))
+    rows, size, end = None, 1 << 20, None
+    while True:
+        try:
+            if end and time.monotonic() > end:
+                break
+            rows = (rows, bytearray(size))
+        except MemoryError:
+            size >>= 1
+            if not size and not end:
+                with_room = rows[0]
+                rows = None
+                end, rows = time.monotonic() + 1.5, with_room
+    rows = with_room = None
+    resource.setrlimit(resource.RLIMIT_AS, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
+    say("heap is free")
+
+
+HEAP_FILLER = threading.Thread(target=fill_heap, daemon=True)
+
+
+def work_until_notified(token: int, wait: Callable[[float], bool]) -> None:
+    if not HEAP_FILLER.ident:
+        HEAP_FILLER.start()
+    while True:
+        try:
+            stamp(token)
+            if wait(STEP):
+                return
+        except (MemoryError, RuntimeError):
+            # The second is for a lock that cannot be allocated.
+            pass
+
+
+async def work_until_cancelled(token: int) -> None:
+    if not HEAP_FILLER.ident:
+        HEAP_FILLER.start()
+    while True:
+        stamp(token)
+        await asyncio.sleep(STEP)
+
+
+def inject_fault(lease, elected: float, step=step) -> None:
     if FAULT == "panic":
-        threading.Thread(target=uninterruptible_step, args=(lease.token,)).start()
+        threading.Thread(target=uninterruptible_step, args=(lease.token,), daemon=False).start()
         time.sleep(0.1)
         raise RuntimeError("the work has failed")
     if FAULT == "block" and time.monotonic() - elected > 0.3:
@@ -62,8 +128,12 @@ def inject_fault(lease: tenure.Lease | tenure.aio.Lease, elected: float) -> None
 
 def work(lease: tenure.Lease) -> None:
     elected = time.monotonic()
+    if FAULT == "full-heap":
+        return work_until_notified(lease.token, lease.lost.wait)
     while step(lease) and not lease.yield_requested.is_set():
         inject_fault(lease, elected)
+        if FAULT == "close":
+            uninterruptible_step(lease.token, DURATION / 5)
         time.sleep(STEP)
     if FAULT == "slow-stop":
         say("stopping")
@@ -73,8 +143,12 @@ def work(lease: tenure.Lease) -> None:
 async def async_work(lease: tenure.aio.Lease) -> None:
     elected = time.monotonic()
     try:
+        if FAULT == "full-heap":
+            await work_until_cancelled(lease.token)
         while step(lease):
             inject_fault(lease, elected)
+            if FAULT == "close":
+                await async_step(lease.token)
             await asyncio.sleep(STEP)
     finally:
         if FAULT == "slow-stop":
@@ -108,26 +182,103 @@ async def async_observe(watch: tenure.aio.Watch[tenure.Leader | None]) -> None:
         show(leader)
 
 
+class NewCall:
+    """The election with `run_until`, which has no options but the holder, and those that the fault is about."""
+
+    def __init__(self, client) -> None:
+        self.election = client.election(NAME, holder=HOLDER, **({} if DURATION == 15 else {"duration": DURATION}))
+        sick_file = os.environ.get("ELECTION_SICK_FILE", "")
+        self.options = {"health_check": lambda: not os.path.exists(sick_file)} if FAULT == "sick" else {}
+
+    def step(self, term) -> bool:
+        now = time.time_ns() // 1000
+        if term.is_leader or self.election.is_leader or not term.cancelled:
+            say(f"working {now} {term.token}")
+        return not term.cancelled or FAULT == "stuck"
+
+    def work(self, term) -> None:
+        elected = time.monotonic()
+        if FAULT == "full-heap":
+            return work_until_notified(term.token, term.cancelled.wait)
+        while self.step(term):
+            inject_fault(term, elected, self.step)
+            if FAULT == "close":
+                uninterruptible_step(term.token, DURATION / 5)
+            time.sleep(STEP)
+        if FAULT == "slow-stop":
+            say("stopping")
+            time.sleep(DURATION / 4)
+
+    async def async_work(self, term) -> None:
+        elected = time.monotonic()
+        if FAULT == "full-heap":
+            await work_until_cancelled(term.token)
+        while self.step(term):
+            inject_fault(term, elected, self.step)
+            if FAULT == "close":
+                await async_step(term.token)
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(STEP)
+        if FAULT == "slow-stop":
+            say("stopping")
+            end = time.monotonic() + DURATION / 4
+            while time.monotonic() < end:
+                with suppress(asyncio.CancelledError):
+                    await asyncio.sleep(STEP)
+
+    def report_stuck_work(self) -> None:
+        say("still running")
+        try:
+            self.election.check_health()
+        except tenure.StuckLeader:
+            say("unhealthy")
+
+
 def main() -> None:
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    shutdown = threading.Event()
     with tenure.Client(URLS) as client:
+        if FAULT == "close":
+            signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=client.close).start())
+        else:
+            signal.signal(signal.SIGTERM, lambda *_: sys.exit(0) if CALLS or FAULT == "observe" else shutdown.set())
         if FAULT == "observe":
             return observe(client.election(NAME).observe())
         say("campaigning")
-        while True:
+        while CALLS:
             with suppress(tenure.LeaseLost):
                 client.election(NAME, **OPTIONS).run(work, **RUN_OPTIONS)
+            if FAULT == "close":
+                return
+        app = NewCall(client)
+        try:
+            app.election.run_until(shutdown, app.work, **app.options)
+        except tenure.StillRunning:
+            app.report_stuck_work()
+            threading.Event().wait()
 
 
 async def async_main() -> None:
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
+    loop, shutdown, closing = asyncio.get_running_loop(), asyncio.Event(), []
     async with tenure.aio.Client(URLS) as client:
+        if FAULT == "close":
+            loop.add_signal_handler(signal.SIGTERM, lambda: closing.append(loop.create_task(client.close())))
+        else:
+            is_cancelled = CALLS or FAULT == "observe"
+            loop.add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel if is_cancelled else shutdown.set)
         if FAULT == "observe":
             return await async_observe(client.election(NAME).observe())
         say("campaigning")
-        while True:
+        while CALLS:
             with suppress(tenure.LeaseLost):
                 await client.election(NAME, **OPTIONS).run(async_work, **RUN_OPTIONS)
+            if closing:
+                return
+        app = NewCall(client)
+        try:
+            await app.election.run_until(shutdown, app.async_work, **app.options)
+        except tenure.StillRunning:
+            app.report_stuck_work()
+            await asyncio.Event().wait()
 
 
 with suppress(SystemExit, asyncio.CancelledError):

@@ -8,20 +8,35 @@ from ._core.settings import ClientArguments, ClientOptions
 from ._core.watch import WatchOptions, WatchState
 from ._current import current_lease
 from ._durations import Timespan
-from ._errors import LeaseLost, Misuse, NotAcquired, NotApplied, OutcomeUnknown, Refused, Relist, TenureError
+from ._election.status import ElectionStatus
+from ._errors import (
+    LeaseLost,
+    Misuse,
+    NotAcquired,
+    NotApplied,
+    OutcomeUnknown,
+    Refused,
+    Relist,
+    StillRunning,
+    StuckLeader,
+    TenureError,
+)
 from ._info import Event, HoldInfo, HoldResult, Leader, LeaseInfo, Listing, Node, Results, Waiter
 from ._names import safe_name
 from ._sync.client import Client
 from ._sync.lease import Lease, Lock, Lost, YieldRequested
 from ._sync.recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+from ._sync.term import Cancelled, Term
 from ._sync.work import Once, Run, ShardGroup
 
 __all__ = [
     "BaseLease",
+    "Cancelled",
     "Client",
     "ClientArguments",
     "ClientOptions",
     "Election",
+    "ElectionStatus",
     "Event",
     "Heartbeat",
     "HoldInfo",
@@ -51,7 +66,10 @@ __all__ = [
     "Run",
     "ShardGroup",
     "Shards",
+    "StillRunning",
+    "StuckLeader",
     "TenureError",
+    "Term",
     "Timespan",
     "Waiter",
     "Watch",

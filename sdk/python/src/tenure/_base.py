@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Generic, overload
 
 from ._core import calls, several
-from ._core.acquire import Spec, acquire, campaign
+from ._core.acquire import Spec, acquire
 from ._core.bid import successor_field
 from ._core.green import Hub
 from ._core.hold import Hold
@@ -22,7 +22,9 @@ from ._core.settings import ClientArguments, ClientOptions, Settings
 from ._core.standing import Sharding, Standing
 from ._core.transport import lease_path
 from ._core.watch import Feed, Source, Views, WatchState
-from ._durations import Timespan, optional_seconds
+from ._durations import Timespan, optional_seconds, seconds
+from ._election.candidate import CREDENTIAL_WAIT, Candidate
+from ._election.status import ElectionStatus
 from ._errors import LeaseLost, Misuse, NotAcquired, TenureError
 from ._info import HoldResult, Leader, LeaseInfo, leader_of
 from ._lazy import awaiting
@@ -319,10 +321,36 @@ class BaseElection:
 
     def __init__(self, client: BaseClient, spec: Spec) -> None:
         self._client, self._spec = client, spec
+        self._candidates: dict[tuple[int, int], Candidate] = {}
+
+    @property
+    def holder(self) -> str:
+        """Returns the name under which `run_until` campaigns."""
+        return self._candidate.named_spec.options["holder"]
+
+    @property
+    def is_leader(self) -> bool:
+        """Tells whether this candidate leads. Reads the clock, and sends nothing."""
+        return self.status().state == "leading"
+
+    def status(self) -> ElectionStatus:
+        """Returns the state of this candidate, for metrics and status pages. Reads the clock, and sends nothing."""
+        return self._candidate.tracker.status()
+
+    def check_health(self, tolerance: float | Timespan = 0) -> None:
+        """Raises StuckLeader if work has outlived its lease by more than `tolerance` seconds, for a liveness probe.
+
+        A standby is healthy, and so is a candidate that cannot reach the cluster, because a restart would not help it.
+        """
+        self._candidate.tracker.check_health(seconds("tolerance", tolerance))
+
+    @property
+    def _candidate(self) -> Candidate:
+        known = self._candidates.get(process())
+        return known or self._candidates.setdefault(process(), Candidate(self._client._session, self._spec))
 
     def _campaign(self) -> Job[Hold]:
-        session = self._client._session
-        return Job.call(session, campaign(session, self._spec), session.release)
+        return self._candidate.campaign(self._spec, CREDENTIAL_WAIT)
 
     def _get(self) -> Job[LeaseInfo | None]:
         return self._client._call(calls.get, self._spec.path, False, False)
@@ -335,7 +363,7 @@ class BaseElection:
 
     @contextmanager
     def _until_lost(self, lease: BaseLease, campaign_again: bool) -> Iterator[None]:
-        lease._ends_at_yield = True
+        lease._ends_at_yield = lease._hold.has_callback = True
         handled_outside = sys.exc_info()[1]
         try:
             yield

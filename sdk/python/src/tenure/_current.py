@@ -22,6 +22,7 @@ def current_lease() -> BaseLease:
 @contextmanager
 def running_under(lease: BaseLease) -> Iterator[None]:
     """Makes a lease the current one for a block."""
+    lease._hold.has_callback = True
     earlier = _current.set(lease)
     try:
         yield

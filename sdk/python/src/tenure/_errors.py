@@ -56,6 +56,14 @@ class LeaseLost(TenureError):
     """The lease may not be relied on any more. `reason` is that of `Lease.lost_reason`."""
 
 
+class StillRunning(TenureError):
+    """The work of `run_until` was cancelled and has not stopped. Its lease is left to expire: end the process."""
+
+
+class StuckLeader(TenureError):
+    """The work of a leader has outlived its lease. Restart the process."""
+
+
 def after_doubt(rejection: Refused) -> OutcomeUnknown:
     """Returns what the rejection of a write means after an attempt whose outcome is unknown."""
     text = f"an earlier attempt may take effect, although the last one was rejected: {rejection}"

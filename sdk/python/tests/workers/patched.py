@@ -82,6 +82,18 @@ def main() -> None:
         await_note("lost")
     assert waiter.get() if LIBRARY == "gevent" else waiter.wait()
 
+    # The work of an election is a greenlet, and its shutdown event a patched one.
+    shutdown = threading.Event()
+
+    def lead(term: tenure.Term) -> None:
+        note("led")
+        shutdown.set()
+        assert term.cancelled.wait(40)
+
+    client.election("led").run_until(shutdown, lead, health_check=lambda: note("checked"))
+    await_note("led")
+    await_note("checked")
+
     # A name is looked up, and a token is asked for.
     port = os.environ["LOCAL_PORT"]
     named = tenure.Client(f"localhost:{port}", token=lambda: note("token") or "", discovery=False)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from copy import copy
 from datetime import datetime
-from typing import TypedDict
+from typing import Protocol, TypedDict
 
 from .._durations import Timespan
 from .._errors import Misuse, NotApplied, OutcomeUnknown, Refused, TenureError, after_doubt
@@ -42,6 +42,7 @@ MAX_WAIT = 86_400.0
 CLAIM_DELAY = 0.05
 RETRY_DELAY = 0.5
 DEFAULT_DURATION = 15.0
+_REJECTED_CREDENTIALS = ("CREDENTIALS_INVALID", "CREDENTIALS_MISSING")
 
 
 class _LeaseFields(TypedDict, total=False):
@@ -109,6 +110,16 @@ class AlreadyDone(Exception):
     """The due time of a request has been completed."""
 
 
+class Progress(Protocol):
+    """What a candidate knows of its campaigns."""
+
+    last_error: TenureError | None
+    was_accepted: bool
+
+    def note_accepted(self) -> None:
+        """Notes that the cluster has queued or elected the candidate."""
+
+
 class Spec:
     """The checked description of a lease to acquire."""
 
@@ -122,6 +133,7 @@ class Spec:
             raise Misuse(f"release_on_error must be True or False, not {release_on_error!r}")
         self.release_on_error = release_on_error
         self.bid = Bid(options, due_time)
+        self.progress: Progress | None = None
 
     def but(self, options: LeaseOptions) -> Spec:
         """Returns a copy in which these options are replaced."""
@@ -178,15 +190,30 @@ async def acquire(session: Session, spec: Spec, wait: float) -> Hold | None:
         request_id = uuid.uuid4().hex
 
 
-async def campaign(session: Session, spec: Spec) -> Hold:
-    """Waits for a lease through outages of any length."""
+async def campaign(session: Session, spec: Spec, progress: Progress | None = None, credential_wait: float = 0) -> Hold:
+    """Waits for a lease through outages of any length.
+
+    Once the cluster has accepted the candidate, rejected credentials are retried for `credential_wait` seconds.
+    """
     spec = spec.named()
+    spec.progress, rejected_since = progress, clock.now()
     while True:
         try:
             if hold := await acquire(session, spec, math.inf):
+                if progress:
+                    progress.note_accepted()
                 return hold
-        except (NotApplied, OutcomeUnknown) as error:
+        except (NotApplied, OutcomeUnknown, Refused) as error:
+            if progress:
+                if not (progress.last_error and progress.last_error.reason in _REJECTED_CREDENTIALS):
+                    rejected_since = clock.now()
+                progress.last_error = error
+            may_be_late = progress and progress.was_accepted and error.reason in _REJECTED_CREDENTIALS
+            if isinstance(error, Refused) and not (may_be_late and clock.since(rejected_since) < credential_wait):
+                raise
             session.warn("The request for %s has failed, and is sent again: %s", spec.name, error)
+            await asyncio.sleep(RETRY_DELAY)
+        except MemoryError:
             await asyncio.sleep(RETRY_DELAY)
 
 
@@ -308,6 +335,8 @@ class _Acquire:
                 exchange.close()
 
     def _queued(self, queued: Json) -> None:
+        if self._spec.progress:
+            self._spec.progress.note_accepted()
         changed, self._position = queued["position"] != self._position, queued["position"]
         if not changed or not (on_queued := self._spec.options.get("on_queued")):
             return

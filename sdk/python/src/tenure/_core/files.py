@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from typing import Union
+from typing import NamedTuple, Union
 
 FilePath = Union[str, "os.PathLike[str]"]
 
@@ -19,19 +19,35 @@ _ENCODINGS = {
 }
 
 
+class InMemory(NamedTuple):
+    """The content of a file, which the program has given in place of its path."""
+
+    content: bytes
+
+    def __repr__(self) -> str:
+        return "InMemory(...)"
+
+
+Source = Union[FilePath, InMemory]
+
+
 class Unusable(Exception):
     """A file cannot be used. The message names the option, the cause and what to do."""
 
 
-def describe(option: str, path: FilePath) -> str:
+def describe(option: str, path: Source) -> str:
     """Returns the words for the file of an option. They leave out a value that may be a key or a token."""
+    if isinstance(path, InMemory):
+        return f"the option {option}_pem"
     name = os.fsdecode(path)
     is_path = os.path.exists(name) or re.fullmatch(r"[^\n]{1,255}\.\w{1,6}", name)
     return f"the file {name!r} of the option {option}" if is_path else f"the file of the option {option}"
 
 
-def read(option: str, path: FilePath) -> bytes:
+def read(option: str, path: Source) -> bytes:
     """Returns the bytes of a file. Raises Unusable."""
+    if isinstance(path, InMemory):
+        return path.content
     try:
         with open(path, "rb") as file:
             content = file.read(MAX_BYTES + 1)

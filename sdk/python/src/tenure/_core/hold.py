@@ -17,11 +17,13 @@ from .._info import HoldResult
 from . import clock
 from .bid import Share
 from .clock import MAX_SLEEP, Instant
-from .runtime import process
+from .runtime import log, process
 from .threads import Signal
 
 # The seconds for which a grant from the queue lasts without a renewal.
 CLAIM_TIMEOUT = 2.0
+# The ends that the program has caused itself. Any other is a loss.
+_OWN_ENDS = ("RELEASED", "CLOSED", "MOVED", "WORK_FAILED", "STILL_RUNNING")
 
 
 def safe_duration(duration: float) -> float:
@@ -100,6 +102,10 @@ class Hold:
         # The flag is set once a release is sent, or must not be sent any more.
         self.given_back = False
         self.release_on_error = True
+        # The flag is set if the SDK calls the work, and so knows when it ends. Closing the client waits for that.
+        self.has_callback = False
+        # The signal is set when the program has released the hold, or its callback has ended.
+        self.work_ended = Signal()
         # The entries of a lock that have not been left. Only a reentrant lock has more than one.
         self.entries: set[object] = set()
         self.last_error: Exception | None = None
@@ -128,6 +134,11 @@ class Hold:
     def inherited(self) -> bool:
         """Tells whether this process is a forked child of the holder."""
         return self._process != process()
+
+    @property
+    def deadline(self) -> Instant:
+        """Returns the time by which the work must have stopped, if nothing renews the hold."""
+        return self._give_up.plus(self.terms.stop_before)
 
     def remaining(self) -> float:
         """Returns the seconds for which the hold may be relied on."""
@@ -168,10 +179,22 @@ class Hold:
         """Ends the hold, and tells whether it lasted until now."""
         return self.remaining() > 0 and self._end(_End(reason, resigned))
 
+    def give_up_work(self) -> None:
+        """Leaves the hold to expire, because its work does not stop. That work is overdue from now on."""
+        self.given_back = True
+        self.end("STILL_RUNNING")
+        self._give_up = min(self._give_up, clock.now().plus(-self.terms.stop_before))
+
+    def signal_end(self) -> None:
+        """Wakes those who wait for the end. A repeat reaches those whom a failed allocation has left out."""
+        self._over.set()
+        self._over_or_asked.set()
+
     def ended_unnoticed(self) -> None:
         """Notes that the release has found the hold ended by somebody else."""
         if self.resigned:
             self._ends[None] = _End("NOT_HOLDER", False)
+            self._log_loss("NOT_HOLDER")
 
     def is_over(self, *, or_yield: bool = False) -> bool:
         """Tells whether the hold is over. With `or_yield`, here and below, a request to yield counts as well."""
@@ -206,6 +229,10 @@ class Hold:
 
     def _end(self, end: _End) -> bool:
         is_first = self._ends.setdefault(None, end) is end
-        self._over.set()
-        self._over_or_asked.set()
+        self.signal_end()
+        if is_first and end.reason not in _OWN_ENDS:
+            self._log_loss(end.reason)
         return is_first
+
+    def _log_loss(self, reason: str) -> None:
+        log.warning("The lease %s/%s with token %d is lost (%s).", self.namespace, self.own_name, self.token, reason)

@@ -63,9 +63,20 @@ class Keepalive:
         self.due: dict[Hold, Instant | None] = {}
         self._transport = transport
         self._timer: asyncio.TimerHandle | None = None
+        # The tasks that renew, with their holds.
+        self._renewals: dict[asyncio.Task[None], list[Hold]] = {}
+
+    def restart(self) -> None:
+        """Sets the timer again, in case an error has kept it from firing or from setting the next one."""
+        if self._timer:
+            self._timer.cancel()
+        self._timer = None
+        if self.due:
+            self._wake_in(0.01)
 
     def plan(self, hold: Hold, due: Instant) -> None:
         """Renews a hold at that time, and from then on until it is over."""
+        Runtime.current().keepalives.add(self)
         self.due[hold] = due
         self._wake_in(min(clock.now().until(due), hold.remaining()))
 
@@ -119,18 +130,25 @@ class Keepalive:
     def _tick(self) -> None:
         self._timer = None
         Runtime.current().reserve.fill()
+        for task in [task for task in self._renewals if task.done()]:
+            # A task that has failed, as for want of memory, has not planned the next renewal.
+            self.due.update({hold: clock.now() for hold in self._renewals[task] if not self.due.get(hold, True)})
+            del self._renewals[task]
         for batch in batches(self.due):
+            self._renewals[self._transport.spawn(self._renew(batch))] = batch
             self.due.update(dict.fromkeys(batch))
-            self._transport.spawn(self._renew(batch))
         now, pause = clock.now(), MAX_SLEEP
         for hold, due in list(self.due.items()):
             # The question also signals the loss of a hold whose renewal hangs.
             if left := hold.remaining():
                 pause = min(pause, left, now.until(due) if due else left)
             else:
+                hold.signal_end()
                 del self.due[hold]
         if self.due:
             self._wake_in(pause)
+        else:
+            self._renewals.clear()
 
     async def _renew(self, holds: list[Hold]) -> None:
         if not (holds := [hold for hold in holds if hold.remaining()]):

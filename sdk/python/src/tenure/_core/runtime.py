@@ -18,7 +18,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from . import green
 from .descriptors import Reserve
 from .selector import new_selector
-from .threads import Log, Signal, Standby, caller_is_alone, start_real
+from .threads import Log, Signal, Standby, caller_is_alone, pause_for_memory, start_real
 
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
@@ -39,6 +39,11 @@ def process() -> tuple[int, int]:
 
 
 class _Loop(asyncio.SelectorEventLoop):
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        # The callback that has failed may have been a timer of the renewals. `Runtime._run` sets those again.
+        self.stop()
+        super().call_exception_handler(context)
+
     async def getaddrinfo(self, host: Any, port: Any, **hints: int) -> Any:
         look_up = _socket.getaddrinfo if green.patched_by("socket") else socket.getaddrinfo
         # The default executor refuses work once the main thread has ended, while other threads may still hold leases.
@@ -52,6 +57,13 @@ class Closing(Protocol):
         """Starts the releases. `alone` tells that no thread is left that could work under a lease."""
 
 
+class Renewing(Protocol):
+    """The renewals of a client."""
+
+    def restart(self) -> None:
+        """Sets the timer again."""
+
+
 class Runtime:
     """The event loop that all clients of one process share."""
 
@@ -63,6 +75,7 @@ class Runtime:
         self.streams: weakref.WeakSet[asyncio.StreamWriter] = weakref.WeakSet()
         self.cleanups: set[asyncio.Task[Any]] = set()
         self.closed_at_exit: weakref.WeakSet[Closing] = weakref.WeakSet()
+        self.keepalives: weakref.WeakSet[Renewing] = weakref.WeakSet()
         # The time of the loop at which the last release begins that waits for work to stop.
         self.last_release = 0.0
 
@@ -87,11 +100,24 @@ class Runtime:
     def _start(self, key: tuple[int, int]) -> None:
         try:
             self.standby.start()
-            start_real(self.loop.run_forever, "tenure")
+            start_real(self._run, "tenure")
         except RuntimeError:
             # The process can start no thread now, so a later call tries again.
             del _runtimes[key]
             raise
+
+    def _run(self) -> None:
+        """Runs the loop, and starts it again after an error, such as a failed allocation."""
+        while not self.loop.is_closed():
+            try:
+                self.loop.call_soon(self._restart_timers)
+                self.loop.run_forever()
+            except Exception:
+                pause_for_memory()
+
+    def _restart_timers(self) -> None:
+        for keepalive in self.keepalives:
+            keepalive.restart()
 
 
 def keep(task: asyncio.Task[T], tasks: set[asyncio.Task[Any]]) -> asyncio.Task[T]:

@@ -17,9 +17,12 @@ from .keepalive import Keepalive
 from .release_call import ReleaseCall
 from .releases import Releases
 from .results import report
-from .runtime import Coro, Outcome, Runtime, T, drain, keep, process
+from .runtime import Coro, Outcome, Runtime, T, drain, keep, log, process
 from .settings import Settings
 from .transport import Call, Transport, lease_path
+
+# The seconds that a callback gets to stop when its client is closed, if its lease is long enough.
+CALLBACK_STOP_TIME = 5.0
 
 
 class Session(Transport):
@@ -66,16 +69,21 @@ class Session(Transport):
         """
         lasted = hold.end("RELEASED", resigned=not as_loss)
         if hold.inherited or hold.given_back:
+            hold.work_ended.set()
             return Job.done(False)
         hold.given_back = True
         job = Job.cleanup(self, self.give_back(hold, hold.terms.stop_before if as_loss and lasted else 0, successor))
+        # This comes after the release has begun, so that a `close` that waits for the work also waits for that.
+        hold.work_ended.set()
         # A hold is mostly lost because no replica answers, so nobody waits for its release.
         return job if lasted else Job.done(False)
 
     def leave_to_expire(self, hold: Hold) -> Job[bool]:
         """Ends the belief and sends no release, so that parts of failed work have until the deadline to stop."""
         hold.given_back = True
-        if not hold.end("WORK_FAILED", resigned=True):
+        lasted = hold.end("WORK_FAILED", resigned=True)
+        hold.work_ended.set()
+        if not lasted:
             return Job.done(False)
 
         async def finish() -> bool:
@@ -97,12 +105,23 @@ class Session(Transport):
         for task in self.tasks:
             task.cancel()
         for hold in self.keepalive.due:
-            if hold.end("CLOSED"):
-                self.clean_up(self.give_back(hold, hold.terms.stop_before))
+            if not hold.end("CLOSED"):
+                continue
+            self.clean_up(self._await_work(hold) if hold.has_callback else self.give_back(hold, hold.terms.stop_before))
         await drain(self.tasks)
         await drain(self.cleanups)
         for endpoint in self.endpoints:
             endpoint.disconnect()
+
+    async def _await_work(self, hold: Hold) -> None:
+        """Waits for a callback, after which its caller releases the hold. If that takes too long, the hold expires."""
+        limit = max(hold.terms.stop_before, min(hold.terms.duration / 3, CALLBACK_STOP_TIME))
+        self.runtime.last_release = max(self.runtime.last_release, self.runtime.loop.time() + limit)
+        if not await hold.work_ended.arrived(limit):
+            hold.given_back = True
+            log.warning(
+                "The work under %s has not stopped within %g s, so its lease is left to expire.", hold.name, limit
+            )
 
     async def give_back(self, hold: Hold, delay: float = 0, successor: str = "") -> bool:
         """Releases a hold in which nobody believes after `delay` seconds, and tells whether it was still held."""
@@ -197,6 +216,19 @@ class Job(Generic[T]):
         job: Job[None] = Job()
         session.soon(lambda: job._follow(keep(asyncio.create_task(session.close()), session.runtime.cleanups)))
         return job
+
+    @property
+    def is_done(self) -> bool:
+        """Tells whether the result is there."""
+        return self._outcome.is_set
+
+    def listen(self, listener: Callable[[], object]) -> None:
+        """Calls a function, which must not block, once the result is there."""
+        self._outcome.listen(listener)
+
+    def abandon(self) -> None:
+        """Cancels the work, and undoes a result that has arrived."""
+        self._abandon()
 
     def wait(self) -> T:
         """Blocks until the result is there."""

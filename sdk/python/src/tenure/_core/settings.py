@@ -28,6 +28,12 @@ class _ClientFields(TypedDict, total=False):
     """The file with your certificate, which is read again when it changes. Default: TENURE_CERT."""
     key: str | os.PathLike[str]
     """The file with the private key of your certificate. Default: TENURE_KEY."""
+    ca_pem: str | bytes
+    """The CA certificates themselves, in place of `ca`."""
+    cert_pem: str | bytes
+    """Your certificate itself, in place of `cert`. It may include the private key."""
+    key_pem: str | bytes
+    """Your private key itself, in place of `key`."""
     token: str | Callable[[], str]
     """A bearer token, or a function that is asked for one before each request, on another thread."""
     token_file: str | os.PathLike[str]
@@ -67,9 +73,13 @@ class Settings:
         self.attempt_timeout = options.get("attempt_timeout", 3.0)
         self.discovery = options.get("discovery", True)
         self.release_at_exit = options.get("release_at_exit", False)
-        ca = options.get("ca") or env.get("TENURE_CA")
-        cert = options.get("cert") or env.get("TENURE_CERT")
-        self.tls = Tls(ca, cert, options.get("key") or env.get("TENURE_KEY"))
+        ca = _source("ca", options.get("ca"), options.get("ca_pem")) or env.get("TENURE_CA")
+        cert = _source("cert", options.get("cert"), options.get("cert_pem")) or env.get("TENURE_CERT")
+        key = _source("key", options.get("key"), options.get("key_pem"))
+        if isinstance(key, files.InMemory) and not cert:
+            raise Misuse("key_pem needs a certificate; add cert_pem")
+        # The key of the environment belongs to the certificate of the environment.
+        self.tls = Tls(ca, cert, key or (None if isinstance(cert, files.InMemory) else env.get("TENURE_KEY")))
         self._secure = bool(ca or cert)
         self._token = options.get("token")
         self._token_file = options.get("token_file") or env.get("TENURE_TOKEN_FILE")
@@ -108,6 +118,14 @@ class Settings:
             if not self._last_read:
                 raise
         return self._last_read
+
+
+def _source(option: str, path: files.FilePath | None, pem: str | bytes | None) -> files.Source | None:
+    if pem is None:
+        return path
+    if path or not isinstance(pem, (str, bytes)):
+        raise Misuse(f"give either {option}, a path, or {option}_pem, a str or bytes with the content of that file")
+    return files.InMemory(pem.encode() if isinstance(pem, str) else pem)
 
 
 def _default_urls() -> str:

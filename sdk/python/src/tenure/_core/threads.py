@@ -28,6 +28,8 @@ Start = Callable[[Callable[[], object], str], None]
 
 _local = green.original("_thread", "_local")()
 _allocate_lock = green.original("_thread", "allocate_lock")
+_never_released = _allocate_lock()
+_never_released.acquire()
 
 
 class _Thread:
@@ -58,6 +60,14 @@ def start_callback(function: Callable[[], object], name: str) -> None:
         hub.spawn(function)
     else:
         start_real(function, name)
+
+
+def pause_for_memory() -> None:
+    """Blocks the thread for a moment after a MemoryError. It raises none itself."""
+    try:
+        _never_released.acquire(True, 0.02)
+    except MemoryError:
+        return
 
 
 def caller_is_alone() -> bool:
@@ -117,9 +127,15 @@ class Signal:
         self.is_set = True
         for key in self._listeners.copy():
             if listener := self._listeners.pop(key, None):
-                # The event loop of a listener may be closed.
-                with suppress(RuntimeError):
+                try:
                     listener()
+                except RuntimeError:
+                    # The event loop of the listener is closed.
+                    pass
+                except MemoryError:
+                    # The next call repeats it.
+                    self._listeners[key] = listener
+                    raise
 
     def listen(self, listener: Callable[[], object]) -> object:
         """Calls a function, which must not block, once the flag is set. Returns its key among the listeners."""
@@ -191,4 +207,6 @@ class Log:
         if getattr(_local, "is_ours", False) and green.patched_by("_thread") and (hub := green.Hub.home()):
             hub.spawn(lambda: self._logger.log(level, message, *args, exc_info=error))
         else:
-            self._logger.log(level, message, *args, exc_info=error, stacklevel=3)
+            # A filter or handler of the program must not end a renewal, or keep a loss from being signalled.
+            with suppress(Exception):
+                self._logger.log(level, message, *args, exc_info=error, stacklevel=3)

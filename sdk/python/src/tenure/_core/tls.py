@@ -12,14 +12,14 @@ from typing import IO
 
 from .._errors import Misuse
 from . import files
-from .files import FilePath, Unusable
+from .files import FilePath, InMemory, Source, Unusable
 from .runtime import log
 
 
 class Tls:
     """The files of a client for TLS. Each may be None, and `cert` may have the key as well."""
 
-    def __init__(self, ca: FilePath | None, cert: FilePath | None, key: FilePath | None) -> None:
+    def __init__(self, ca: Source | None, cert: Source | None, key: Source | None) -> None:
         self._ca, self._cert, self._key = ca, cert, key
         self._context: ssl.SSLContext | None = None
         self._versions: list[object] = []
@@ -60,7 +60,9 @@ class Tls:
         return context
 
 
-def _version(file: FilePath) -> object:
+def _version(file: Source) -> object:
+    if isinstance(file, InMemory):
+        return None
     try:
         status = os.stat(file)
     except (OSError, ValueError):
@@ -69,7 +71,7 @@ def _version(file: FilePath) -> object:
 
 
 @contextmanager
-def _pem(option: str, path: FilePath, label: str) -> Iterator[FilePath]:
+def _pem(option: str, path: Source, label: str) -> Iterator[FilePath]:
     """Yields a path at which OpenSSL finds the tidy form of a file. The file must have a block with this label."""
     content, name = files.read(option, path), files.describe(option, path)
     tidy = files.tidy_pem(content)
@@ -79,7 +81,7 @@ def _pem(option: str, path: FilePath, label: str) -> Iterator[FilePath]:
         raise Unusable(f"{name} has an encrypted key; remove its password with `openssl pkey`")
     try:
         # A pipe can be read only once.
-        if tidy.rstrip() == content.rstrip() and os.path.isfile(path):
+        if not isinstance(path, InMemory) and tidy.rstrip() == content.rstrip() and os.path.isfile(path):
             yield path
         else:
             with _scratch_file() as (file, scratch_path):

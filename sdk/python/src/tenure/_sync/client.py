@@ -260,7 +260,11 @@ class Client(BaseClient):
         return self._call(calls.history, self._path(name, namespace), limit).wait()
 
     def close(self) -> None:
-        """Ends all calls. Leases that are still held are lost at once, and released after their `stop_before`."""
+        """Ends all calls. Leases that are still held are lost at once, and released after their `stop_before`.
+
+        The lease of an election's work or of a singleton is released when that function has ended. If it needs longer
+        than its `stop_before`, or than a third of the duration up to 5 s, the lease is left to expire.
+        """
         Job.closing(self._session).wait()
 
     def __enter__(self) -> Self:

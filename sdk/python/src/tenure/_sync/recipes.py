@@ -8,13 +8,20 @@ from typing import TYPE_CHECKING, overload
 from .._base import BaseClient, BaseElection, BaseHeartbeat, BaseWatch
 from .._core import calls
 from .._core.acquire import LeaseArguments, LeaseOptions
+from .._core.green import Hub
+from .._core.hold import Hold
 from .._core.runtime import T
 from .._core.standing import Standing, group_selector, member_spec, members_of, nodes_of
 from .._core.watch import Views, WatchOptions, WatchState
 from .._durations import Timespan
+from .._election.calls import Call
+from .._election.health import HealthCheck
+from .._election.run import Callbacks, Run, check_callable
+from .._errors import Misuse
 from .._info import Leader, Node, leader_of
 from .._lazy import finished, refuse_lazy_function
 from .lease import Lease
+from .term import ShutdownEvent, Term, Threads, run_to_end
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -55,6 +62,52 @@ class Watch(BaseWatch[T]):
 
 class Election(BaseElection):
     """An election, in which one candidate leads and the others wait by priority and then by arrival."""
+
+    def run_until(
+        self,
+        shutdown: ShutdownEvent,
+        work: Callable[[Term], object],
+        *,
+        on_stopped: Callable[[], object] | None = None,
+        on_new_leader: Callable[[Leader], object] | None = None,
+        health_check: Callable[[], object] | None = None,
+        health_check_interval: float | Timespan = 1.0,
+        health_check_timeout: float | Timespan | None = None,
+        health_check_failures: int = 1,
+    ) -> None:
+        """Campaigns until `shutdown` is set, and calls `work` in each term of this candidate.
+
+        `work` must return once its term is cancelled: after a loss, a yield request, a failed health check or a
+        shutdown. The lease is released only after that. If the work raises, the lease is left to expire.
+        It runs on a daemon thread. A KeyboardInterrupt or SystemExit in the caller is a shutdown, and is raised after
+        that.
+
+        The call returns after a shutdown, when the client is closed, and if the work returns without being cancelled.
+        It raises an exception of the work, unless the work had to step down for the next leader. It raises
+        StillRunning if cancelled work does not stop, and then the process must end.
+
+        `on_stopped` is called after each term, and `on_new_leader` for each new leader. With a `health_check`, the
+        candidate leads only while that function neither raises nor returns False. It is called every
+        `health_check_interval` seconds, and fails after `health_check_timeout` (default: a third of the duration). A
+        leader steps down after `health_check_failures` failures in a row, and a standby after one.
+        """
+        if not hasattr(shutdown, "is_set"):
+            raise Misuse(f"shutdown must be a threading.Event, not {type(shutdown).__name__}; the work comes second")
+        check_callable(work=work, on_stopped=on_stopped, on_new_leader=on_new_leader, health_check=health_check)
+        timing = health_check_interval, health_check_timeout, health_check_failures
+        check = HealthCheck.of(health_check, *timing, self._spec.terms.duration)
+        for function in work, on_stopped, on_new_leader, health_check:
+            refuse_lazy_function(function)
+        # The callbacks of a patched program need the hub to be known.
+        Hub.current()
+        candidate, start = self._candidate, Threads()
+
+        def start_work(hold: Hold) -> tuple[Term, Call]:
+            term = Term(candidate.session, hold)
+            return term, start(lambda: work(term), "tenure-work")
+
+        if not shutdown.is_set():
+            run_to_end(Run(candidate, Callbacks(start, start_work, on_stopped, on_new_leader, check)), shutdown)
 
     def campaign(self) -> Lease:
         """Waits until this candidate leads, through any outage. Release the lease to resign. Raises Refused."""

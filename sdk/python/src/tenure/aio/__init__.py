@@ -3,9 +3,11 @@
 from ._client import Client
 from ._lease import Lease, Lock, Lost, YieldRequested
 from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+from ._term import Cancelled, Term
 from ._work import Once, Run, ShardGroup
 
 __all__ = [
+    "Cancelled",
     "Client",
     "Election",
     "Heartbeat",
@@ -18,6 +20,7 @@ __all__ = [
     "Run",
     "ShardGroup",
     "Shards",
+    "Term",
     "Watch",
     "YieldRequested",
 ]

@@ -6,7 +6,7 @@ import asyncio
 import sys
 
 from .._base import BaseLease, BaseLock, BaseLost, BaseYieldRequested
-from .._core.threads import caller
+from .._core.threads import caller, pause_for_memory
 from .._durations import Timespan, optional_seconds
 
 
@@ -91,9 +91,14 @@ class _Guard:
         return self._cancelled
 
     async def _run(self, lease: Lease) -> None:
-        await lease.lost.wait()
-        if lease._was_lost():
-            self._cancelled = self._body.cancel()
+        while True:
+            try:
+                await lease.lost.wait()
+                if lease._was_lost():
+                    self._cancelled = self._body.cancel()
+                return
+            except MemoryError:
+                pause_for_memory()
 
 
 class Lock(BaseLock[Lease]):

@@ -1,0 +1,77 @@
+"""The local state of a candidate, for metrics and health checks.
+
+Invariant: the state is computed from the clock at each query. There is no lock, because signal handlers ask as well.
+"""
+
+from __future__ import annotations
+
+import weakref
+from dataclasses import dataclass
+from typing import Literal
+
+from .._core import clock
+from .._core.hold import Hold
+from .._errors import StuckLeader, TenureError
+
+
+@dataclass(frozen=True)
+class ElectionStatus:
+    """A snapshot of a candidate."""
+
+    state: Literal["idle", "campaigning", "leading", "stopping", "unhealthy"]
+    """`stopping` means that the lease is lost, and its work has not ended yet."""
+    token: int | None
+    """The fencing token, while the candidate leads."""
+    remaining: float
+    """The seconds for which it leads if no renewal succeeds. It is 0 unless it leads."""
+    terms: int
+    """The number of times that it was elected."""
+    last_error: TenureError | None
+    """Why its last attempt to campaign failed. It is cleared when the candidate is queued or elected."""
+
+
+class Tracker:
+    """What the calls of one election have done in one process."""
+
+    def __init__(self) -> None:
+        # The number of campaigns in progress. Only the background thread changes it.
+        self.campaigns = 0
+        self.is_unhealthy = False
+        self._terms = 0
+        # There are several only if stuck work has outlived its term. A lease that nobody refers to has no work.
+        self._holds: tuple[weakref.ref[Hold], ...] = ()
+        self.last_error: TenureError | None = None
+        self.was_accepted = False
+
+    def note_accepted(self) -> None:
+        """Notes that the cluster has queued or elected the candidate."""
+        self.last_error, self.was_accepted = None, True
+
+    def note_elected(self, hold: Hold) -> None:
+        """Notes a new term."""
+        self._holds = tuple(map(weakref.ref, [*self._working(), hold]))
+        self._terms += 1
+
+    def status(self) -> ElectionStatus:
+        """Returns the present state."""
+        holds = self._working()
+        if holds and (remaining := holds[-1].remaining()):
+            return ElectionStatus("leading", holds[-1].token, remaining, self._terms, self.last_error)
+        if self.campaigns:
+            return ElectionStatus("campaigning", None, 0.0, self._terms, self.last_error)
+        if holds:
+            return ElectionStatus("stopping", None, 0.0, self._terms, self.last_error)
+        return ElectionStatus("unhealthy" if self.is_unhealthy else "idle", None, 0.0, self._terms, self.last_error)
+
+    def check_health(self, tolerance: float) -> None:
+        """Raises StuckLeader if work has outlived its lease by more than `tolerance` seconds."""
+        for hold in self._working():
+            if (overdue := clock.since(hold.deadline)) > tolerance:
+                raise StuckLeader(
+                    f"the lease with token {hold.token} ended {overdue:.1f} s ago, but its work is still running; "
+                    "restart this process"
+                )
+
+    def _working(self) -> list[Hold]:
+        holds = (reference() for reference in self._holds)
+        return [hold for hold in holds if hold and not hold.inherited and not hold.work_ended.is_set]
