@@ -66,17 +66,27 @@ type wish struct {
 	LeaseOptions
 	// dueTime is zero unless the request is for a run.
 	dueTime time.Time
+	// namespace replaces that of the client, unless it is empty.
+	namespace string
+	// renewEvery shortens the usual interval, and jitter is the share by which that varies. Each may be 0.
+	renewEvery time.Duration
+	jitter     float64
+	// retention is 0 for the default of the cluster.
+	retention time.Duration
+	// onQueued is told of each response from the queue, and onFailure of each failed attempt. Each may be nil.
+	onQueued  func(LeaseInfo)
+	onFailure func(*Error)
 }
 
 // Acquire waits in the queue until this process holds the lease. If ctx ends or the call fails, the place or the grant
 // is given up in the background. After the call, ctx has no effect on the lease.
 func (c *Client) Acquire(ctx context.Context, name string, options LeaseOptions) (*Lease, error) {
-	return c.acquire(ctx, name, wish{LeaseOptions: options}, true)
+	return c.acquire(ctx, name, wish{LeaseOptions: options}, true, new(sync.WaitGroup))
 }
 
 // TryAcquire acquires a lease without waiting. It fails with a [*HeldError] if somebody else holds it.
 func (c *Client) TryAcquire(ctx context.Context, name string, options LeaseOptions) (*Lease, error) {
-	return c.acquire(ctx, name, wish{LeaseOptions: options}, false)
+	return c.acquire(ctx, name, wish{LeaseOptions: options}, false, new(sync.WaitGroup))
 }
 
 func uniqueHolder() string {
@@ -116,7 +126,9 @@ func (o LeaseOptions) body(id string) object {
 	return body
 }
 
-func (c *Client) acquire(ctx context.Context, name string, options wish, wait bool) (_ *Lease, err error) {
+func (c *Client) acquire(
+	ctx context.Context, name string, options wish, wait bool, releases *sync.WaitGroup,
+) (_ *Lease, err error) {
 	if options.LeaseOptions, err = options.complete(); err != nil {
 		return nil, err
 	}
@@ -126,7 +138,7 @@ func (c *Client) acquire(ctx context.Context, name string, options wish, wait bo
 	defer c.tasks.Done()
 	ctx, cancel := c.whileOpen(ctx)
 	defer cancel()
-	return c.obtain(ctx, name, options, wait, new(sync.WaitGroup))
+	return c.obtain(ctx, name, options, wait, releases)
 }
 
 // obtain sends requests with complete options until one is decided. releases counts those that it is giving up.
@@ -149,7 +161,10 @@ func (c *Client) request(
 	ctx context.Context, name, id string, o wish, wait bool, releases *sync.WaitGroup,
 ) (lease *Lease, err error) {
 	sent, attemptSent, position, answer := now(), now(), 0, &message{}
-	body, stream := o.body(id), &call{maxSilence: maxQueueSilence}
+	body, stream := o.body(id), &call{maxSilence: maxQueueSilence, onFailure: o.onFailure}
+	if o.retention != 0 {
+		body["retention"] = seconds(o.retention).String()
+	}
 	if !o.dueTime.IsZero() {
 		body["dueTime"] = o.dueTime.Format(time.RFC3339)
 	}
@@ -158,7 +173,7 @@ func (c *Client) request(
 	}
 	stream.request = func() (string, object) {
 		attemptSent = now()
-		return c.path(name) + "/acquire", body
+		return o.path(c, name) + "/acquire", body
 	}
 	stream.read = func(m *message) (bool, *Error) {
 		if cmp.Or(m.Granted, m.Queued, m.Denied, m.Ended) == nil {
@@ -167,6 +182,9 @@ func (c *Client) request(
 		if answer = m; m.Queued != nil && m.Queued.Position != position && o.OnQueued != nil {
 			position = m.Queued.Position
 			o.OnQueued(position)
+		}
+		if m.Queued != nil && o.onQueued != nil {
+			o.onQueued(m.Queued.Lease.info())
 		}
 		if m.Granted != nil {
 			// No waiter may take this connection before the hold is kept.
@@ -180,7 +198,7 @@ func (c *Client) request(
 		}
 		// Even after a denial, an attempt that was cut off may still arrive and be granted.
 		if lease == nil && (stream.inDoubt || answer.Granted != nil || answer.Queued != nil) {
-			barred := c.giveUp(name, object{"holder": o.Holder, "requestId": id}, releases)
+			barred := c.giveUp(o.path(c, name), object{"holder": o.Holder, "requestId": id}, releases)
 			err = settleRejection(ctx, err, barred)
 		}
 	}()
@@ -224,24 +242,25 @@ func (c *Client) accept(
 	}
 	var h *hold
 	if validFor := time.Duration(grant.ValidFor); o.ActBeforeClaim {
-		h = unclaimedHold(newTerms(o.Duration, o.StopBefore), o.Duration, validFor, attemptSent, now())
+		h = unclaimedHold(o.terms(), o.Duration, validFor, attemptSent, now())
 	}
 	if h == nil {
-		if h, err = c.claim(ctx, granted.Token, o.LeaseOptions, sent, grant.MustRenew); h == nil {
+		if h, err = c.claim(ctx, granted.Token, o, sent, grant.MustRenew); h == nil {
 			return nil, err
 		}
 	}
 	h.askToYield(attemptSent, grant.Lease.YieldIn)
 	lease := c.newLease(name, o.Holder, granted.Token, granted.Number, h)
 	lease.dueTime, lease.expireOnPanic = o.dueTime, o.ExpireOnPanic
+	lease.path, lease.duration = o.path(c, name), o.Duration
 	lease.followsFailure = granted.Results != nil && granted.Results.Failures > 0
 	c.keeper.keep(lease)
 	return lease, nil
 }
 
 // claim renews a grant if the cluster demands it, or if little of it is left. It returns nil if the grant is over.
-func (c *Client) claim(ctx context.Context, token uint64, o LeaseOptions, sent time.Duration, due bool) (*hold, error) {
-	terms, duration := newTerms(o.Duration, o.StopBefore), o.Duration
+func (c *Client) claim(ctx context.Context, token uint64, o wish, sent time.Duration, due bool) (*hold, error) {
+	terms, duration := o.terms(), o.Duration
 	var yieldIn *seconds
 	for deadline := now() + c.transport.timeout; due || now()-sent > duration/2; due = false {
 		var results []renewResult
@@ -265,14 +284,14 @@ func (c *Client) claim(ctx context.Context, token uint64, o LeaseOptions, sent t
 
 // giveUp releases a request id or a token in the background. If that fails, the place or the grant runs out.
 // The channel tells whether the release has barred the request.
-func (c *Client) giveUp(name string, body object, releases *sync.WaitGroup) <-chan bool {
+func (c *Client) giveUp(path string, body object, releases *sync.WaitGroup) <-chan bool {
 	barred := make(chan bool, 1)
 	c.tasks.Add(1)
 	releases.Add(1)
 	go func() {
 		defer c.tasks.Done()
 		defer releases.Done()
-		answer, err := c.transport.release(context.Background(), c.path(name)+"/release", body)
+		answer, err := c.transport.release(context.Background(), path+"/release", body)
 		barred <- err == nil && answer.Outcome == "BARRED"
 	}()
 	return barred

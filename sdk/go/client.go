@@ -31,17 +31,22 @@ type Client struct {
 	tasks sync.WaitGroup
 	// groups has those that are not closed. The mutex guards it.
 	groups map[*ShardGroup]bool
+	// works has the callbacks whose leases are neither released nor left to expire yet. The mutex guards it.
+	works map[*leaseWork]bool
 }
 
 // New makes a client, and sends nothing. It fails with [Misuse] if a URL or a file is wrong.
-func New(config Config) (*Client, error) {
-	t, err := config.transport()
+func New(config Config) (*Client, error) { return NewWithCredentials(config, Credentials{}) }
+
+// NewWithCredentials is like [New], with credentials from memory.
+func NewWithCredentials(config Config, credentials Credentials) (*Client, error) {
+	t, err := config.transport(credentials)
 	if err != nil {
 		return nil, err
 	}
-	prefix := "/v1/namespaces/" + url.PathEscape(cmp.Or(config.Namespace, "default"))
+	prefix := namespacePath(cmp.Or(config.Namespace, "default"))
 	c := &Client{transport: t, keeper: &keeper{transport: t, holds: map[*hold]*Lease{}}, prefix: prefix}
-	c.groups = map[*ShardGroup]bool{}
+	c.groups, c.works = map[*ShardGroup]bool{}, map[*leaseWork]bool{}
 	c.open, c.close = context.WithCancel(context.Background())
 	c.abandoned.open = c.open
 	if config.Discovery {
@@ -52,12 +57,19 @@ func New(config Config) (*Client, error) {
 
 // Close ends all waits and watches, closes all groups, and releases all leases. Stop the work under them first. If a
 // release fails, Close returns its error, and the remaining leases run out by themselves.
+//
+// If a callback of an election or a job is running, Close cancels its context, and releases its lease only after it has
+// returned. Close waits for a third of the duration, but at most 5 s, or for StopBefore if that is longer. After that,
+// it lets the lease expire.
 func (c *Client) Close() (err error) {
 	defer c.transport.pool.close()
 	c.mutex.Lock()
 	c.close()
 	groups := slices.Collect(maps.Keys(c.groups))
+	works := slices.Collect(maps.Keys(c.works))
 	c.mutex.Unlock()
+	stopped := stopWorks(works)
+	defer func() { err = cmp.Or(err, <-stopped) }()
 	// No group may be granted the shards that another one of this client releases.
 	for _, group := range groups {
 		group.stop(errLeft)
@@ -66,7 +78,9 @@ func (c *Client) Close() (err error) {
 		err = cmp.Or(err, group.Close())
 	}
 	c.tasks.Wait()
-	for _, lease := range c.keeper.endAll() {
+	leases, ended := c.keeper.endAll()
+	defer logLosses(ended)
+	for _, lease := range leases {
 		if err := lease.release(context.Background(), 0, ""); err != nil {
 			return err
 		}
@@ -128,7 +142,11 @@ func (c *Client) Revoke(ctx context.Context, name string, token uint64) (bool, e
 	return err == nil && answer.RevokedToken != 0, err
 }
 
-func (c *Client) path(name string) string { return c.prefix + "/leases/" + url.PathEscape(name) }
+func namespacePath(namespace string) string { return "/v1/namespaces/" + url.PathEscape(namespace) }
+
+func leasePath(prefix, name string) string { return prefix + "/leases/" + url.PathEscape(name) }
+
+func (c *Client) path(name string) string { return leasePath(c.prefix, name) }
 
 func (c *Client) queryPath(route string, allNamespaces bool, fields object) string {
 	prefix, query := c.prefix, url.Values{}

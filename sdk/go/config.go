@@ -2,8 +2,8 @@ package tenure
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
-	"os"
 	"slices"
 	"time"
 )
@@ -33,33 +33,40 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-func (c Config) transport() (*transport, error) {
+func (c Config) transport(credentials Credentials) (*transport, error) {
 	if c.Timeout != 0 && c.Timeout < time.Millisecond {
 		return nil, errorf(Misuse, "Timeout is %v, but must be 1ms or more, as 10*time.Second is", c.Timeout)
 	}
+	if err := credentials.checkConflicts(c); err != nil {
+		return nil, err
+	}
+	c = credentials.addEnvironment(c)
 	t := &transport{
 		timeout:  cmp.Or(c.Timeout, 10*time.Second),
 		warnings: warnings{logger: c.Logger, last: map[string]time.Duration{}},
-		files: tlsFiles{
-			ca:   cmp.Or(c.CAFile, os.Getenv("TENURE_CA")),
-			cert: cmp.Or(c.CertFile, os.Getenv("TENURE_CERT")),
-			key:  cmp.Or(c.KeyFile, os.Getenv("TENURE_KEY")),
-		},
+		files:    tlsFiles{ca: c.CAFile, cert: c.CertFile, key: c.KeyFile},
+	}
+	if err := credentials.configure(&t.files); err != nil {
+		return nil, err
 	}
 	if t.files.cert == "" && t.files.key != "" {
 		return nil, errorf(Misuse, "KeyFile needs its certificate: set CertFile or TENURE_CERT")
 	} else if _, err := t.files.load(); err != nil {
 		return nil, errorf(Misuse, "%w", err)
 	}
-	if c.BearerToken != "" {
-		t.token = func() (string, error) { return c.BearerToken, nil }
-	} else if file := cmp.Or(c.TokenFile, os.Getenv("TENURE_TOKEN_FILE")); file != "" {
-		t.token = (&tokenFile{path: file, warnings: &t.warnings}).read
-		if _, err := t.token(); err != nil {
+	if credentials.TokenFunc != nil {
+		t.tokenSource = &tokenSource{call: credentials.TokenFunc, timeout: t.timeout, warnings: &t.warnings}
+		t.token = t.tokenSource.get
+	} else if c.BearerToken != "" {
+		t.token = func(context.Context) (string, error) { return c.BearerToken, nil }
+	} else if c.TokenFile != "" {
+		file := &tokenFile{path: c.TokenFile, warnings: &t.warnings}
+		t.token = func(context.Context) (string, error) { return file.read() }
+		if _, err := file.read(); err != nil {
 			return nil, errorf(Misuse, "%w", err)
 		}
 	}
-	urls, err := c.urls(t.token != nil || t.files.ca != "" || t.files.cert != "", &t.warnings)
+	urls, err := c.urls(t.token != nil || t.files.ca != "" || t.files.cert != "" || credentials.hasTLS(), &t.warnings)
 	if err != nil {
 		return nil, err
 	}

@@ -54,15 +54,26 @@ type LeaderState struct {
 // WatchStates is like [Client.Watch], but outlasts any outage, and also yields a state when contact is lost. That state
 // has no events.
 func (c *Client) WatchStates(ctx context.Context, options WatchOptions) iter.Seq2[WatchState, error] {
-	return func(yield func(WatchState, error) bool) { c.watchStates(ctx, options, newContact(now()))(yield) }
+	return func(yield func(WatchState, error) bool) {
+		for state, err := range c.watchStates(ctx, options, newContact(now())) {
+			if !yield(WatchState{state.Update, state.Current}, err) {
+				return
+			}
+		}
+	}
 }
 
-func (c *Client) watchStates(ctx context.Context, options WatchOptions, contact *contact) iter.Seq2[WatchState, error] {
+type wireState struct {
+	wireUpdate
+	Current bool
+}
+
+func (c *Client) watchStates(ctx context.Context, options WatchOptions, contact *contact) iter.Seq2[wireState, error] {
 	type result struct {
-		state WatchState
+		state wireState
 		err   error
 	}
-	return func(yield func(WatchState, error) bool) {
+	return func(yield func(wireState, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		results, ended := make(chan result), make(chan struct{})
@@ -70,13 +81,14 @@ func (c *Client) watchStates(ctx context.Context, options WatchOptions, contact 
 		go func() {
 			for update, err := range c.watch(ctx, options, contact) {
 				select {
-				case results <- result{WatchState{update, err == nil && contact.left(now()) > 0}, err}:
+				case results <- result{wireState{update, err == nil && contact.left(now()) > 0}, err}:
 				case <-ended:
 					return
 				}
 			}
 		}()
-		for last := (result{state: WatchState{Update{Revision: options.AfterRevision}, true}}); last.err == nil; {
+		start := wireUpdate{Update: Update{Revision: options.AfterRevision}}
+		for last := (result{state: wireState{start, true}}); last.err == nil; {
 			var check <-chan time.Time
 			if last.state.Current {
 				// A failure during this wait cannot bring the loss forward to before its end.
@@ -88,7 +100,7 @@ func (c *Client) watchStates(ctx context.Context, options WatchOptions, contact 
 				if contact.left(now()) > 0 {
 					continue
 				}
-				last.state.Events, last.state.Current = nil, false
+				last.state.Events, last.state.leases, last.state.Current = nil, nil, false
 			}
 			if !yield(last.state, last.err) {
 				return

@@ -14,6 +14,10 @@ import (
 // tlsFiles has the files for TLS, which each new connection reads again. A path is empty if there is no such file.
 type tlsFiles struct {
 	ca, cert, key string
+	// given replaces the files, unless it is nil.
+	given *tls.Config
+	// hasOwnIdentity is set if the certificate may come from memory.
+	hasOwnIdentity bool
 
 	mutex sync.Mutex
 	// The texts are those from which config was made.
@@ -24,6 +28,9 @@ type tlsFiles struct {
 // load returns the settings of a new connection. While a file cannot be used, as in the middle of a renewal, the
 // settings keep its last good content, and the error tells why.
 func (f *tlsFiles) load() (*tls.Config, error) {
+	if f.given != nil {
+		return f.given.Clone(), nil
+	}
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
 	err := errors.Join(f.loadAuthorities(), f.loadIdentity())
@@ -80,7 +87,7 @@ func bearer(token string) (string, *Error) {
 	for at, character := range token {
 		if character < ' ' || character > '~' {
 			return "", errorf(Misuse, "the bearer token must be one line of ASCII, but character %d is %U: "+
-				"check BearerToken or TokenFile", at+1, character)
+				"check BearerToken, TokenFile or TokenFunc", at+1, character)
 		}
 	}
 	return "Bearer " + token, nil

@@ -1,6 +1,8 @@
 package tenure
 
 import (
+	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -143,7 +145,7 @@ type warnings struct {
 
 // warn logs a text, which must be a constant, and its cause.
 func (w *warnings) warn(text string, cause error) {
-	kind, logger := text+adviceOf(cause), w.logger
+	kind := text + adviceOf(cause)
 	w.mutex.Lock()
 	last, logged := w.last[kind]
 	due := !logged || now()-last >= warningInterval
@@ -151,10 +153,13 @@ func (w *warnings) warn(text string, cause error) {
 		w.last[kind] = now()
 	}
 	w.mutex.Unlock()
-	if logger == nil {
-		logger = slog.Default()
-	}
 	if due {
-		logger.Warn("tenure: "+text, "cause", cause)
+		w.log(slog.LevelWarn, text, "cause", cause)
 	}
+}
+
+// log has no rate limit. It ignores a panic of the logger, which must not end renewals.
+func (w *warnings) log(level slog.Level, text string, attributes ...any) {
+	defer func() { _ = recover() }()
+	cmp.Or(w.logger, slog.Default()).Log(context.Background(), level, "tenure: "+text, attributes...)
 }

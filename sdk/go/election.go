@@ -6,6 +6,7 @@ import (
 	"context"
 	"iter"
 	"maps"
+	"sync"
 	"time"
 )
 
@@ -16,6 +17,7 @@ type Election struct {
 	client  *Client
 	name    string
 	options LeaseOptions
+	tracker *tracker
 }
 
 // Leader is an elected leader. Its zero value means that nobody leads.
@@ -30,43 +32,53 @@ func (c *Client) Election(name string, options LeaseOptions) *Election {
 	labels := map[string]string{"tenure.dev/kind": "election"}
 	maps.Copy(labels, options.Labels)
 	options.Labels, options.Holder = labels, cmp.Or(options.Holder, uniqueHolder())
-	return &Election{c, name, options}
+	return &Election{c, name, options, &tracker{}}
 }
 
 // Campaign waits until this candidate leads. Releasing the lease resigns. It goes on while no replica answers, and
-// logs why. It fails only with [Refused], [Misuse], [ErrClosed] or the cause of ctx.
+// logs why. It fails only with [Refused], [Misuse], [ErrClosed] or the cause of ctx. Once this candidate has been
+// queued or has led, a rejected credential is retried for 2 minutes.
 func (e *Election) Campaign(ctx context.Context) (*Lease, error) {
+	if err := e.checkOptions(); err != nil {
+		return nil, err
+	}
+	return e.campaign(ctx, wish{LeaseOptions: e.options}, credentialPatience, new(sync.WaitGroup))
+}
+
+func (e *Election) checkOptions() error {
 	if e.options.Reclaim {
-		return nil, errorf(Misuse, "an election cannot reclaim, because two candidates would lead: leave Reclaim out")
+		return errorf(Misuse, "an election cannot reclaim, because two candidates would lead: leave Reclaim out")
 	} else if e.options.hasShare() || e.options.Weight != 0 {
-		return nil, errorf(Misuse, "an election has one elected leader: leave Limit, Weight and Shared out")
+		return errorf(Misuse, "an election has one elected leader: leave Limit, Weight and Shared out")
 	}
-	for {
-		lease, err := e.client.Acquire(ctx, e.name, e.options)
-		if !details(err).temporary() || ctx.Err() != nil {
-			return lease, err
-		}
-		e.client.transport.warnings.warn("a candidate cannot campaign, and goes on trying", err)
-		sleep(ctx, campaignRetryDelay)
-	}
+	return nil
 }
 
 // Run campaigns, calls work once, and resigns when work has returned. The context of work ends with ctx, with the hold,
 // and when the elected leader is asked to yield. Work must then return, and the lease is renewed until it has done so.
 //
 // Run returns the error of the campaign or of work, joined with a [*LostError] if the hold ended or yielded first. The
-// reason for a yield is YIELDED. A panic releases the lease at once, unless ExpireOnPanic is set.
+// reason for a yield is YIELDED. A panic releases the lease at once, unless ExpireOnPanic is set. After a loss or a
+// yield, the result matches [context.Canceled] only if ctx has ended.
+//
+// Prefer [Election.RunUntil], which has safer defaults and campaigns again.
 func (e *Election) Run(ctx context.Context, work func(context.Context, *Lease) error) error {
 	lease, err := e.Campaign(ctx)
 	if err != nil {
 		return err
 	}
-	defer lease.resign()
+	running := e.beginWork(lease)
+	if running == nil {
+		return ErrClosed
+	}
+	defer running.finish()
 	if lost := lease.Err(); lost != nil {
 		return lost
 	}
 	if err = lease.perform(ctx, work); err == nil {
 		lease.noteSuccess()
+	} else if lease.interrupted(ctx, err) {
+		err = notCanceled{err}
 	}
 	return withLoss(lease.stepDown(), err)
 }

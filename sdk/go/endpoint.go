@@ -96,9 +96,10 @@ func (t *transport) dial(used *route, e *endpoint, host, port string) (net.Conn,
 	if err != nil {
 		t.warnings.warn("the last good files for TLS stay in use", err)
 	}
-	config.ServerName = host
+	config.ServerName = cmp.Or(config.ServerName, host)
 	secured := tls.Client(conn, config)
-	if err := secured.HandshakeContext(used.ctx); err != nil {
+	// The handshake may run callbacks of the application's tls.Config.
+	if err := (<-goGuarded(func() error { return secured.HandshakeContext(used.ctx) })).err; err != nil {
 		conn.Close()
 		return nil, explainTLS(fmt.Errorf("the TLS handshake has failed: %w", err))
 	}

@@ -131,7 +131,7 @@ func (g *ShardGroup) CloseKeepingShards() error {
 	g.stop(errKept)
 	<-g.left
 	for _, shard := range g.shards.unreleased() {
-		shard.hold.end(keptReason)
+		shard.hold.endLocally(keptReason)
 	}
 	return g.leaveErr
 }
@@ -191,6 +191,10 @@ func (g *ShardGroup) claim(batch []offer) {
 		h := newHold(terms, sent, time.Duration(renewed.Duration))
 		h.askToYield(sent, renewed.YieldIn)
 		shard := g.client.newLease(g.place.name, o.Holder, each.token, &each.number, h)
+		if results[i].Renewed == nil {
+			// The worker never had this shard, so there is no loss to log.
+			shard.lossLog.Do(func() {})
+		}
 		g.shards.add(shard)
 		g.client.keeper.keep(shard)
 	}

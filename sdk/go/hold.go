@@ -26,11 +26,15 @@ func safeDuration(duration time.Duration) time.Duration {
 	return duration - duration/500 - time.Millisecond
 }
 
-type terms struct{ stopBefore, renewEvery time.Duration }
+type terms struct {
+	stopBefore, renewEvery time.Duration
+	// jitter is the time by which a renewal may be earlier or later than renewEvery.
+	jitter time.Duration
+}
 
 func newTerms(duration, stopBefore time.Duration) terms {
 	stopBefore = cmp.Or(stopBefore, min(duration/20, 250*time.Millisecond))
-	return terms{stopBefore, min(duration/3, (safeDuration(duration)-stopBefore)/2)}
+	return terms{stopBefore: stopBefore, renewEvery: min(duration/3, (safeDuration(duration)-stopBefore)/2)}
 }
 
 // claimTimeout returns the time that one replica has for a claim, so that another can be asked before the grant ends.
@@ -53,12 +57,14 @@ type hold struct {
 	mutex    sync.Mutex
 	deadline time.Duration
 	failure  error
+	// isEndedLocally is set if this process has ended the lease on purpose, which is not a loss.
+	isEndedLocally bool
 	// yieldAt is the time after which renewals are refused. It is nil unless the holder is asked to yield.
 	yieldAt *time.Duration
 }
 
 func newHold(terms terms, sent, duration time.Duration) *hold {
-	h := &hold{terms: terms, deadline: sent + safeDuration(duration), due: sent + terms.renewEvery}
+	h := &hold{terms: terms, deadline: sent + safeDuration(duration), due: sent + terms.interval()}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
 	h.wanted, h.unwanted = context.WithCancelCause(h.ctx)
 	h.yielded = make(chan struct{})
@@ -102,7 +108,11 @@ func (h *hold) failed(failure error) {
 	h.failure = failure
 }
 
-func (h *hold) end(reason string) { h.finish(&LostError{Reason: reason}) }
+func (h *hold) end(reason string) {
+	h.mutex.Lock()
+	defer h.mutex.Unlock()
+	h.finish(&LostError{Reason: reason})
+}
 
 func (h *hold) finish(loss *LostError) {
 	if pool := h.pool.Swap(nil); pool != nil {

@@ -48,17 +48,19 @@ func (k *keeper) keep(lease *Lease) {
 	k.wakeBy(min(lease.hold.due, now()+maxSleep))
 }
 
-// endAll ends the holds that still last, and returns their leases.
-func (k *keeper) endAll() (leases []*Lease) {
+// endAll ends the holds that still last, and returns their leases, and those that had ended before.
+func (k *keeper) endAll() (leases, ended []*Lease) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	for h, lease := range k.holds {
 		if h.remaining(now()) > 0 {
-			h.end("RELEASED")
+			h.endLocally("RELEASED")
 			leases = append(leases, lease)
+		} else {
+			ended = append(ended, lease)
 		}
 	}
-	return leases
+	return leases, ended
 }
 
 // wakeBy makes sure that tick runs by that time. The caller has the mutex.
@@ -83,12 +85,18 @@ func (k *keeper) tick() {
 		go k.renew(newRenewal(k.transport, batch, items, at))
 	}
 	k.wakeAt = math.MaxInt64
-	for h := range k.holds {
+	var ended []*Lease
+	for h, lease := range k.holds {
 		if left := h.remaining(at); left > 0 {
 			k.wakeBy(min(h.due, at+left, at+maxSleep))
 		} else {
 			delete(k.holds, h)
+			ended = append(ended, lease)
 		}
+	}
+	if len(ended) > 0 {
+		// A slow logger must not delay renewals.
+		go logLosses(ended)
 	}
 }
 
@@ -101,7 +109,7 @@ func (k *keeper) renew(r *renewal) {
 	defer k.mutex.Unlock()
 	for i, h := range r.holds {
 		h.apply(answered.results[i], answered.sent)
-		h.due = answered.sent + h.renewEvery
+		h.due = answered.sent + h.interval()
 		k.wakeBy(min(h.due, now()+maxSleep))
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -20,6 +22,8 @@ const (
 type Lease struct {
 	client       *Client
 	name, holder string
+	path         string
+	duration     time.Duration
 	token        uint64
 	number       *int
 	hold         *hold
@@ -37,6 +41,9 @@ type Lease struct {
 	followsFailure bool
 	// isAbandoned is set once the release is repeated in the background.
 	isAbandoned atomic.Bool
+	// releases counts the releases that have begun.
+	releases atomic.Int64
+	lossLog  sync.Once
 	// mustExpire is set with expireOnPanic until the work has returned. Only the goroutine of the work uses them.
 	expireOnPanic, mustExpire bool
 	ctx                       *checkedContext
@@ -45,6 +52,7 @@ type Lease struct {
 func (c *Client) newLease(name, holder string, token uint64, number *int, h *hold) *Lease {
 	publishing := make(chan struct{}, 1)
 	l := &Lease{client: c, name: name, holder: holder, token: token, number: number, hold: h, publishing: publishing}
+	l.path = c.path(name)
 	l.ctx = &checkedContext{h.ctx, func() { l.Remaining() }}
 	return l
 }
@@ -117,13 +125,18 @@ func (l *Lease) Publish(ctx context.Context, data []byte) error {
 // The end of ctx does not prevent the release. If ctx has ended before, as that of a deferred call often has, Release
 // takes up to 3 s. If it ends during the call, the release goes on for that time in the background, and
 // [Client.Close] waits for it.
+//
+// If the lease was lost before, Release returns nil within 1 s and only logs a failure. [Lease.Err] has the loss.
 func (l *Lease) Release(ctx context.Context) error { return l.ReleaseTo(ctx, "") }
 
 // ReleaseTo is [Lease.Release], but the waiter with this holder name is next, whatever its place. If none of that name
 // waits, the first waiter is next. If the cluster refuses the successor, the lease is released without one, and the
 // call returns the refusal.
 func (l *Lease) ReleaseTo(ctx context.Context, successor string) error {
-	l.end()
+	if l.end(); l.hold.loss() != nil {
+		l.releaseLost(successor)
+		return nil
+	}
 	detached, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		sleep(detached, releaseGrace)
@@ -155,24 +168,27 @@ func (l *Lease) ReleaseTo(ctx context.Context, successor string) error {
 	return context.Cause(ctx)
 }
 
-func (l *Lease) end() {
-	l.Remaining()
-	l.hold.end("RELEASED")
-}
+func (l *Lease) end() { l.hold.endLocally("RELEASED") }
 
 // release tells the cluster that the hold has ended. A perReplica of 0 gives each replica the usual time.
 func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor string) error {
+	defer l.logLoss()
+	l.releases.Add(1)
 	body := object{"token": l.token}
 	if successor != "" {
 		body["successor"] = successor
 	}
 	err := report(body, l.result.Load(), nil, func(body object) error {
-		return l.sendRelease(ctx, &call{
-			request:        func() (string, object) { return l.client.path(l.name) + "/release", body },
-			read:           func(*message) (bool, *Error) { return true, nil },
+		release := &call{
+			request:        func() (string, object) { return l.path + "/release", body },
 			attemptTimeout: perReplica,
 			isRelease:      true,
-		})
+		}
+		outcome := ""
+		release.read = func(m *message) (bool, *Error) { outcome = m.Outcome; return true, nil }
+		err := l.sendRelease(ctx, release)
+		l.logRevealedLoss(release, outcome)
+		return err
 	})
 	// The hold has ended here, so others must not wait for its deadline.
 	if refusal := details(err); successor != "" && refusal.rejection != nil {
@@ -201,23 +217,31 @@ func isUnconfirmed(ctx context.Context, err error) bool {
 }
 
 // resign releases the lease after its work. If no replica confirms that, it is repeated in the background.
-func (l *Lease) resign() {
+func (l *Lease) resign() error {
 	if l.mustExpire {
-		l.Remaining()
-		l.hold.end("WORK_FAILED")
-		return
+		l.expire()
+		return nil
 	}
 	timeout := l.client.transport.timeout
-	if l.Err() != nil {
+	// A lease that Close has ended gets the whole time, because nothing repeats its release.
+	if l.hold.loss() != nil || l.Err() != nil && l.client.open.Err() == nil {
 		timeout = lostReleaseTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	l.end()
-	if isUnconfirmed(ctx, l.release(ctx, 0, "")) {
+	err := l.release(ctx, 0, "")
+	if isUnconfirmed(ctx, err) {
 		l.client.abandoned.add(l)
 	}
+	if err != nil {
+		l.log(slog.LevelWarn, releaseFailed, "cause", err)
+	}
+	return err
 }
+
+// expire stops the renewals, and sends nothing.
+func (l *Lease) expire() { l.hold.endLocally("WORK_FAILED") }
 
 // withLoss joins the error of work with the loss that came before it.
 func withLoss(loss, err error) error {

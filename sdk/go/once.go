@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"time"
 )
 
@@ -30,14 +31,15 @@ func (c *Client) Once(ctx context.Context, name string, due time.Time, options O
 	} else if options.hasShare() || options.Weight != 0 {
 		return nil, errorf(Misuse, "a run has one holder: leave Limit, Weight and Shared out")
 	}
-	run, err := c.acquire(ctx, name, wish{options.LeaseOptions, time.Unix(due.Unix(), 0).UTC()}, true)
+	request := wish{LeaseOptions: options.LeaseOptions, dueTime: time.Unix(due.Unix(), 0).UTC()}
+	run, err := c.acquire(ctx, name, request, true, new(sync.WaitGroup))
 	if err == errAlreadyDone {
 		return nil, nil
 	} else if err != nil || !options.AtMostOnce {
 		return run, err
 	}
 	if err := run.complete(ctx, nil); err != nil {
-		run.resign()
+		_ = run.resign()
 		return nil, err
 	}
 	return run, nil
@@ -49,6 +51,7 @@ func (c *Client) Once(ctx context.Context, name string, due time.Time, options O
 //
 // The context of work ends with ctx, with the hold, and when the holder is asked to yield. Work that stops early must
 // return an error. RunOnce returns that error, joined with a [*LostError] if the hold has ended before the completion.
+// After a loss or a yield, the result matches [context.Canceled] only if ctx has ended.
 func (c *Client) RunOnce(
 	ctx context.Context, name string, due time.Time, options OnceOptions, work func(context.Context, *Lease) error,
 ) (ran bool, err error) {
@@ -56,7 +59,11 @@ func (c *Client) RunOnce(
 	if run == nil {
 		return false, err
 	}
-	defer run.resign()
+	running := c.beginWork(run)
+	if running == nil {
+		return false, ErrClosed
+	}
+	defer running.finish()
 	// The completion of AtMostOnce may have outlasted the hold.
 	if lost := run.Err(); lost != nil {
 		return false, lost
@@ -69,6 +76,9 @@ func (c *Client) RunOnce(
 		}
 	}()
 	if err := run.perform(ctx, work); err != nil {
+		if run.interrupted(ctx, err) {
+			return true, withLoss(run.stepDown(), notCanceled{err})
+		}
 		return true, withLoss(run.loss(), err)
 	}
 	hasFailed = false

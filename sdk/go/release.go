@@ -26,7 +26,8 @@ func (t *transport) hedgedAttempt(
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	var answer *message
-	hedge := &call{request: c.request, read: func(m *message) (bool, *Error) { answer = m; return true, nil }}
+	request := func() (string, object) { c.isHedged.Store(true); return c.request() }
+	hedge := &call{request: request, read: func(m *message) (bool, *Error) { answer = m; return true, nil }}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)

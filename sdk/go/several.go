@@ -98,9 +98,9 @@ func (c *Client) round(ctx context.Context, byName map[string]LeaseOptions, wait
 	if err == nil {
 		return held, nil
 	}
-	for name, lease := range held {
+	for _, lease := range held {
 		lease.end()
-		c.giveUp(name, object{"token": lease.token}, releases)
+		c.giveUp(lease.path, object{"token": lease.token}, releases)
 	}
 	released, done := context.WithCancel(context.Background())
 	go func() {

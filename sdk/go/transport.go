@@ -35,9 +35,11 @@ var errSilent = errors.New("the replica did not answer in time")
 // transport sends calls to one replica until that fails, and then to the next.
 type transport struct {
 	files    tlsFiles
-	token    func() (string, error)
+	token    func(context.Context) (string, error)
 	timeout  time.Duration
 	warnings warnings
+	// tokenSource is nil unless the token comes from a function of the application.
+	tokenSource *tokenSource
 	// discovery is nil unless it is switched on.
 	discovery *discovery
 	// served is set once a replica has answered, which proves the settings right.
@@ -77,9 +79,11 @@ type call struct {
 	// isRelease allows hedges behind one address.
 	isRelease bool
 	// onFailure is told of each failed attempt, unless it is nil.
-	onFailure func()
+	onFailure func(*Error)
 	// inDoubt is set once a failed attempt may have taken effect.
 	inDoubt bool
+	// isHedged is set once a second attempt has been sent beside a pending one.
+	isHedged atomic.Bool
 }
 
 func (t *transport) unary(ctx context.Context, path string, body object) (answer *message, err error) {
@@ -96,6 +100,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 	if c.maxSilence > 0 {
 		pace.openStream(now())
 	}
+	mayRefreshToken := t.tokenSource != nil
 	for failures := 0; ctx.Err() == nil; failures++ {
 		endpoints := t.list()
 		timeout := pace.begin(now(), deadline, 1+failures/len(endpoints))
@@ -110,7 +115,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 			return nil
 		}
 		if c.onFailure != nil {
-			c.onFailure()
+			c.onFailure(failure)
 		}
 		restarts := pace.failed(now(), failure, heard, len(endpoints) == 1)
 		wasInDoubt := c.inDoubt
@@ -122,6 +127,11 @@ func (t *transport) run(ctx context.Context, c *call) error {
 				trouble.telling = failure
 			}
 			break
+		}
+		if mayRefreshToken && failure.Status == "UNAUTHENTICATED" {
+			if mayRefreshToken = false; t.tokenSource.awaitRefresh(ctx, deadline) || ctx.Err() != nil {
+				continue
+			}
 		}
 		// WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
 		if !failure.temporary() && failure.Reason != "WAIT_MOVED" {
@@ -190,6 +200,9 @@ func (t *transport) attempt(
 
 // failed makes the next attempt avoid whatever may have caused a failure.
 func (t *transport) failed(e *endpoint, used *route, failure *Error) {
+	if t.tokenSource != nil && failure.Status == "UNAUTHENTICATED" {
+		t.tokenSource.refresh()
+	}
 	// The other connections lead to the same address, and have the same certificate.
 	if failure.temporary() && (failure.Reason == "" || e.addresses.count() > 1) || failure.Status == "UNAUTHENTICATED" {
 		if used.isRenewal {
@@ -294,7 +307,7 @@ func (t *transport) send(
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("Tenure-Timeout", seconds(timeout).String())
 	if t.token != nil {
-		token, err := t.token()
+		token, err := t.token(ctx)
 		if err != nil {
 			return nil, errorf(NotApplied, "%w", err)
 		}
@@ -303,7 +316,7 @@ func (t *transport) send(
 			return nil, failure
 		}
 		request.Header.Set("Authorization", header)
-	} else if e.user != nil && t.files.cert == "" {
+	} else if e.user != nil && t.files.cert == "" && !t.files.hasOwnIdentity {
 		password, _ := e.user.Password()
 		request.SetBasicAuth(e.user.Username(), password)
 	}

@@ -51,22 +51,30 @@ type Update struct {
 // An error ends the sequence. [NotApplied] means that no replica served it within the timeout. The status OUT_OF_RANGE
 // means that changes are forgotten: begin again with SendInitial.
 func (c *Client) Watch(ctx context.Context, options WatchOptions) iter.Seq2[Update, error] {
-	return c.watch(ctx, options, nil)
+	return func(yield func(Update, error) bool) {
+		c.watch(ctx, options, nil)(func(update wireUpdate, err error) bool { return yield(update.Update, err) })
+	}
+}
+
+// wireUpdate is an update with the lease of each event as the API has it.
+type wireUpdate struct {
+	Update
+	leases []wireLease
 }
 
 // watch keeps a contact up to date and outlasts any outage, unless that contact is nil.
-func (c *Client) watch(ctx context.Context, options WatchOptions, contact *contact) iter.Seq2[Update, error] {
-	return func(yield func(Update, error) bool) {
+func (c *Client) watch(ctx context.Context, options WatchOptions, contact *contact) iter.Seq2[wireUpdate, error] {
+	return func(yield func(wireUpdate, error) bool) {
 		ctx, cancel := c.whileOpen(ctx)
 		defer cancel()
-		seen, events := options.AfterRevision, []Event(nil)
+		seen, events, leases := options.AfterRevision, []Event(nil), []wireLease(nil)
 		stream := &call{maxSilence: maxWatchSilence}
 		if contact != nil {
 			stream.timeout, stream.retryUntil = noTime/2, noTime
-			stream.onFailure = func() { contact.failed(now()) }
+			stream.onFailure = func(*Error) { contact.failed(now()) }
 		}
 		stream.request = func() (string, object) {
-			events = nil
+			events, leases = nil, nil
 			query := object{
 				"name": options.Name, "labelSelector": options.LabelSelector,
 				"afterRevision": seen, "sendInitial": options.SendInitial && seen == 0,
@@ -79,7 +87,7 @@ func (c *Client) watch(ctx context.Context, options WatchOptions, contact *conta
 		stream.read = func(answer *message) (bool, *Error) {
 			for _, event := range answer.Events {
 				event.Event.Lease = event.Lease.info()
-				events = append(events, event.Event)
+				events, leases = append(events, event.Event), append(leases, event.Lease)
 			}
 			// The initial state has no bookmark until it is complete, and a watch cannot resume in the middle of it.
 			if answer.Bookmark == 0 {
@@ -88,12 +96,12 @@ func (c *Client) watch(ctx context.Context, options WatchOptions, contact *conta
 			if contact != nil {
 				contact.heard(now(), answer.Stale, answer.Bookmark <= seen && seen < answer.Header.Revision)
 			}
-			update := Update{events, max(seen, answer.Bookmark)}
-			events, seen = nil, update.Revision
+			update := wireUpdate{Update{events, max(seen, answer.Bookmark)}, leases}
+			events, leases, seen = nil, nil, update.Revision
 			return !yield(update, nil), nil
 		}
 		if err := c.transport.run(ctx, stream); err != nil {
-			yield(Update{Revision: seen}, err)
+			yield(wireUpdate{Update: Update{Revision: seen}}, err)
 		}
 	}
 }

@@ -51,10 +51,11 @@ type LeaseInfo struct {
 // wireLease is a lease whose durations and share have the form of the API.
 type wireLease struct {
 	LeaseInfo
-	Duration, ExpiresIn seconds
-	YieldIn             *seconds
-	Share               struct{ Limit, Weight uint32 }
-	Job                 struct {
+	Duration, ExpiresIn    seconds
+	YieldIn                *seconds
+	AcquireTime, RenewTime time.Time
+	Share                  struct{ Limit, Weight uint32 }
+	Job                    struct {
 		State string
 		Next  struct{ DueTime time.Time }
 	}

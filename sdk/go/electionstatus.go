@@ -1,0 +1,155 @@
+package tenure
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+// ElectionState tells what a candidate is doing.
+type ElectionState string
+
+const (
+	// ElectionIdle means that it neither campaigns nor leads.
+	ElectionIdle ElectionState = "idle"
+	// ElectionCampaigning means that it waits in the queue, or is trying to reach the cluster.
+	ElectionCampaigning ElectionState = "campaigning"
+	// ElectionLeading means that it holds the lease.
+	ElectionLeading ElectionState = "leading"
+	// ElectionStopping means that it no longer leads, but its work has not returned yet.
+	ElectionStopping ElectionState = "stopping"
+	// ElectionUnhealthy means that it waits for its [HealthCheck] to pass.
+	ElectionUnhealthy ElectionState = "unhealthy"
+)
+
+// ElectionStatus is a snapshot of a candidate.
+type ElectionStatus struct {
+	State ElectionState
+	// Token is the fencing token, and Remaining is how long it leads if no renewal succeeds. Both are 0 unless it
+	// leads.
+	Token     uint64
+	Remaining time.Duration
+	// Terms is the number of times that it was elected.
+	Terms uint64
+	// LastError says why its last attempt to campaign failed. It is cleared when the candidate is queued or elected.
+	LastError error
+}
+
+// Status returns the state of this candidate, for metrics. It reads the clock, and sends nothing.
+func (e *Election) Status() ElectionStatus {
+	t := e.tracker
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	status := ElectionStatus{State: ElectionIdle, Terms: t.terms, LastError: t.lastError}
+	if t.newest != nil {
+		status.Remaining = t.newest.Remaining()
+	}
+	switch {
+	case status.Remaining > 0:
+		status.State, status.Token = ElectionLeading, t.newest.token
+	case slices.ContainsFunc(t.works, isWorking):
+		status.State = ElectionStopping
+	case t.campaigns > 0:
+		status.State = ElectionCampaigning
+	case t.isUnhealthy:
+		status.State = ElectionUnhealthy
+	}
+	return status
+}
+
+// IsLeader tells whether this candidate holds the lease. It reads the clock, and sends nothing.
+func (e *Election) IsLeader() bool { return e.Status().State == ElectionLeading }
+
+// CheckHealth is for a liveness probe. It fails if work is still running more than tolerance after its lease has
+// expired, or after [Election.RunUntil] has given it up. An outage or a failing [HealthCheck] alone does not fail it.
+func (e *Election) CheckHealth(tolerance time.Duration) error {
+	t := e.tracker
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	// The clock is read first, so that a pause of this goroutine cannot make a renewed lease look expired.
+	at := now()
+	for _, work := range t.works {
+		overdue := at - min(work.lease.hold.expiry(), time.Duration(work.givenUpAt.Load()))
+		if overdue > max(tolerance, 0) && isWorking(work) {
+			return fmt.Errorf("%w (the term of %q with token %d ended %v ago)",
+				ErrStillRunning, e.name, work.lease.token, overdue.Round(time.Millisecond))
+		}
+	}
+	return nil
+}
+
+// isWorking tells whether a callback is running, and has not released its lease itself.
+func isWorking(work *leaseWork) bool {
+	return !isClosed(work.stopped) && work.lease.releases.Load() == 0
+}
+
+// tracker has the local state of a candidate.
+type tracker struct {
+	mutex     sync.Mutex
+	campaigns int
+	terms     uint64
+	lastError error
+	newest    *Lease
+	// works has the callbacks that were running when the newest began.
+	works []*leaseWork
+	// isAccepted is set once the candidate was queued or elected, which proves its credential right.
+	isAccepted bool
+	// isRunning is set during RunUntil, and isUnhealthy while that waits for the health check.
+	isRunning, isUnhealthy bool
+}
+
+func (t *tracker) update(change func()) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	change()
+}
+
+// beginRun returns false if another RunUntil is running.
+func (t *tracker) beginRun() (ok bool) {
+	t.update(func() { ok, t.isRunning = !t.isRunning, true })
+	return ok
+}
+
+func (t *tracker) endRun() { t.update(func() { t.isRunning = false }) }
+
+func (t *tracker) beginCampaign() (end func()) {
+	t.update(func() { t.campaigns++ })
+	return func() { t.update(func() { t.campaigns-- }) }
+}
+
+func (t *tracker) setUnhealthy(isUnhealthy bool) { t.update(func() { t.isUnhealthy = isUnhealthy }) }
+
+func (t *tracker) failed(err error) { t.update(func() { t.lastError = err }) }
+
+func (t *tracker) queued() { t.update(func() { t.isAccepted, t.lastError = true, nil }) }
+
+func (t *tracker) elected(lease *Lease) {
+	t.update(func() { t.isAccepted, t.lastError, t.newest, t.terms = true, nil, lease, t.terms+1 })
+}
+
+func (t *tracker) wasAccepted() bool {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	return t.isAccepted
+}
+
+func (t *tracker) addWork(work *leaseWork) {
+	hasStopped := func(earlier *leaseWork) bool { return isClosed(earlier.stopped) }
+	t.update(func() { t.works = append(slices.DeleteFunc(t.works, hasStopped), work) })
+}
+
+// awaitStuckWork waits until all work that RunUntil has given up has returned, or until ctx ends.
+func (t *tracker) awaitStuckWork(ctx context.Context) {
+	var works []*leaseWork
+	t.update(func() { works = slices.Clone(t.works) })
+	for _, work := range works {
+		if time.Duration(work.givenUpAt.Load()) != noTime {
+			select {
+			case <-work.stopped:
+			case <-ctx.Done():
+			}
+		}
+	}
+}

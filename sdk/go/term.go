@@ -1,0 +1,40 @@
+package tenure
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// These are causes of the context of a [Term], which [context.Cause] returns. The cause after a loss is a [*LostError].
+var (
+	// ErrShutdown means that the context of [Election.RunUntil] has ended, or that the client is closed.
+	ErrShutdown = errors.New("tenure: the candidate is shutting down")
+	// ErrYielded means that the leader was asked to yield.
+	ErrYielded = errors.New("tenure: the leader was asked to yield")
+	// ErrUnhealthy means that the [HealthCheck] has failed. Test for it with [errors.Is].
+	ErrUnhealthy = errors.New("tenure: the health check failed")
+)
+
+// Term is one period of leadership under [Election.RunUntil]. To end it, return from the work.
+type Term struct{ work *leaseWork }
+
+// Token returns the fencing token, which is larger than those of all earlier terms.
+func (t *Term) Token() uint64 { return t.work.lease.token }
+
+// IsLeader reads the clock, and tells whether the lease is still valid. During a shutdown or a yield it stays true
+// until the work returns. A result of false is final.
+func (t *Term) IsLeader() bool { return t.Remaining() > 0 }
+
+// Remaining reads the clock, and returns how long the term lasts if no renewal succeeds.
+func (t *Term) Remaining() time.Duration {
+	if isClosed(t.work.stopped) {
+		return 0
+	}
+	return t.work.lease.Remaining()
+}
+
+// Publish replaces the leader's data, as [Lease.Publish] does.
+func (t *Term) Publish(ctx context.Context, data []byte) error {
+	return t.work.lease.Publish(ctx, data)
+}
