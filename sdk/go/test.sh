@@ -11,5 +11,7 @@ if grep -rnE --include='*_test.go' '\.Skip(f|Now)?\(' "$here"; then
     echo "No test may be skipped: one that cannot run must fail." >&2
     exit 1
 fi
+TENURED=$(cd "${TENURE_BIN_DIR:-$here/../../target/debug}" && pwd)/tenured
+export TENURED
 exec "$here/../../sdk-tests/own-network.sh" python3 "$here/../../sdk-tests/replicas.py" \
-    go -C "$here" test -vet=off -count=1 -timeout=5m "$@" ./...
+    go -C "$here" test -vet=off -count=1 -parallel=8 -timeout=5m "$@" ./...
