@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -168,21 +167,4 @@ func TestTLSChecksBothSides(t *testing.T) {
 	equal(t, try(Config{TokenFile: dir + "token"}), nil)
 	equal(t, try(Config{CertFile: dir + "user-alice.pem", KeyFile: dir + "user-alice.key"}), nil)
 	equal(t, details(try(Config{BearerToken: "wrong"})).Reason, "CREDENTIALS_INVALID")
-}
-
-func TestTheExamplesOfTheReadmeRun(t *testing.T) {
-	t.Parallel()
-	needReplicas(t)
-	blocks := strings.Split(string(must(os.ReadFile("README.md"))), "```go\n")[1:]
-	lastWords := []string{"step 3 with token", "stepping down", "shard 3 has drained\n"}
-	equal(t, len(blocks), len(lastWords))
-	for i, block := range blocks {
-		source, _, _ := strings.Cut(block, "```")
-		file := t.TempDir() + "/main.go"
-		check(os.WriteFile(file, []byte(source), 0o600))
-		output, err := exec.Command("go", "run", file).CombinedOutput()
-		if err != nil || !strings.Contains(string(output), lastWords[i]) {
-			t.Fatalf("%v: %s", err, output)
-		}
-	}
 }

@@ -1,33 +1,34 @@
-// Campaigns, and leads until Ctrl-C. Start it twice.
+// Campaigns, and leads until SIGTERM or Ctrl-C. Start it twice.
 package main
 
 import (
 	"context"
 	"fmt"
 	"log"
-	"os"
 	"os/signal"
+	"syscall"
+	"time"
 
 	tenure "tenure.dev/sdk/go"
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	client, err := tenure.New(tenure.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer client.Close()
-
-	election := client.Election("example", tenure.LeaseOptions{Data: []byte("10.0.0.1:8080"), ExpireOnPanic: true})
-	err = election.Run(ctx, func(ctx context.Context, lease *tenure.Lease) error {
-		fmt.Println("leading with token", lease.Token())
-		<-ctx.Done() // This comes before anybody else can lead.
-		return nil
-	})
-	if err != nil && ctx.Err() == nil {
+	if err := client.Election("scheduler", tenure.LeaseOptions{}).RunUntil(ctx, work); err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("stopped")
+}
+
+func work(ctx context.Context, term *tenure.Term) error {
+	for ctx.Err() == nil {
+		fmt.Println("working with token", term.Token())
+		time.Sleep(500 * time.Millisecond)
+	}
+	return nil
 }
