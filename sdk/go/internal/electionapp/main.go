@@ -20,9 +20,15 @@ import (
 
 var step = 10 * time.Millisecond
 
+// runUntil runs the election with the new call. It is nil in a build with an SDK that lacks that call.
+var runUntil func(ctx context.Context, a *app, election *tenure.Election) error
+
 type app struct {
-	fault      string
-	duration   time.Duration
+	fault    string
+	duration time.Duration
+	// slowStop is the time that the work takes to return in the fault slow-stop.
+	slowStop   time.Duration
+	fillHeap   sync.Once
 	background sync.WaitGroup
 }
 
@@ -35,25 +41,44 @@ func isOpen(channel <-chan struct{}) bool {
 	}
 }
 
-func (a *app) work(ctx context.Context, lease *tenure.Lease) error {
+func printWorking(token uint64) { fmt.Println("working", time.Now().UnixMicro(), token) }
+
+func (a *app) olderWork(ctx context.Context, lease *tenure.Lease) error {
+	held := lease.Context()
+	return a.work(ctx, lease.Token(), func() bool {
+		return held.Err() == nil || isOpen(lease.Lost()) || lease.Err() == nil || lease.Remaining() > 0
+	})
+}
+
+// work leads for one term. isLeader calls all leadership checks other than those of ctx.
+func (a *app) work(ctx context.Context, token uint64, isLeader func() bool) error {
 	elected := time.Now()
-	if a.fault == "panic" {
+	switch a.fault {
+	case "close":
+		a.workInLongSteps(ctx, token)
+		return nil
+	case "full-heap":
+		a.workUntilNotified(ctx.Done(), token)
+		return nil
+	case "stuck":
+		workForEver(token, isLeader)
+	case "panic":
 		a.background.Add(1)
 		go func() {
 			defer a.background.Done()
 			for ; time.Since(elected) < a.duration/4; time.Sleep(step) {
-				fmt.Println("working", time.Now().UnixMicro(), lease.Token())
+				printWorking(token)
 			}
 		}()
 		time.Sleep(100 * time.Millisecond)
 		panic("the work has failed")
 	}
-	for held := lease.Context(); ; {
+	for {
 		now := time.Now()
 		// The lease is asked last, because its answer also updates the contexts.
 		isWanted := ctx.Err() == nil || isOpen(ctx.Done()) || context.Cause(ctx) == nil
-		if isWanted || held.Err() == nil || isOpen(lease.Lost()) || lease.Err() == nil || lease.Remaining() > 0 {
-			fmt.Println("working", now.UnixMicro(), lease.Token())
+		if isWanted || isLeader() {
+			fmt.Println("working", now.UnixMicro(), token)
 		}
 		if !isWanted {
 			break
@@ -67,7 +92,7 @@ func (a *app) work(ctx context.Context, lease *tenure.Lease) error {
 	}
 	if a.fault == "slow-stop" {
 		fmt.Println("stopping")
-		time.Sleep(a.duration / 2)
+		time.Sleep(a.slowStop)
 	}
 	return nil
 }
@@ -98,8 +123,9 @@ func observe(ctx context.Context, election *tenure.Election, isReleased bool) er
 }
 
 func main() {
-	if len(os.Args) < 6 {
-		log.Fatal("usage: election-app URLS NAME HOLDER DURATION_MS FAULT [released]")
+	calls := strings.Join(os.Args[min(6, len(os.Args)):], " ")
+	if len(os.Args) < 6 || calls != "" && calls != "older" && calls != "released" {
+		log.Fatal("usage: election-app URLS NAME HOLDER DURATION_MS FAULT [older|released]")
 	}
 	// With one processor, blocking work competes with the SDK's own goroutines.
 	runtime.GOMAXPROCS(1)
@@ -116,24 +142,54 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	a := &app{fault: os.Args[5], duration: duration}
-	options := tenure.LeaseOptions{Holder: os.Args[3], Duration: duration}
-	defer a.background.Wait()
-	defer client.Close()
-	if option := reflect.ValueOf(&options).Elem().FieldByName("ExpireOnPanic"); option.IsValid() {
-		option.SetBool(len(os.Args) == 6)
+	a := &app{fault: os.Args[5], duration: duration, slowStop: duration / 2}
+	options := tenure.LeaseOptions{Holder: os.Args[3]}
+	if duration != 15*time.Second {
+		options.Duration = duration
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	defer stop()
-	if a.fault != "observe" {
-		fmt.Println("campaigning")
-	} else if err := observe(ctx, client.Election(os.Args[2], options), len(os.Args) > 6); ctx.Err() == nil {
+	if option := reflect.ValueOf(&options).Elem().FieldByName("ExpireOnPanic"); option.IsValid() {
+		option.SetBool(calls == "older")
+	}
+	if err := a.run(client, client.Election(os.Args[2], options), calls); err != nil {
 		log.Fatal(err)
 	}
-	for election := client.Election(os.Args[2], options); ctx.Err() == nil; {
-		if err := election.Run(ctx, a.work); ctx.Err() == nil && !errors.As(err, new(*tenure.LostError)) {
-			log.Fatal(err)
+	fmt.Println("shut down")
+}
+
+func (a *app) run(client *tenure.Client, election *tenure.Election, calls string) error {
+	defer a.background.Wait()
+	defer client.Close()
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	if a.fault == "observe" {
+		if err := observe(ctx, election, calls == "released"); ctx.Err() == nil {
+			return err
+		}
+		return nil
+	}
+	if a.fault == "close" {
+		a.background.Add(1)
+		context.AfterFunc(ctx, func() {
+			defer a.background.Done()
+			if err := client.Close(); err != nil {
+				log.Print(err)
+			}
+		})
+		ctx = context.Background()
+	}
+	fmt.Println("campaigning")
+	if calls == "" && runUntil == nil {
+		return errors.New("this SDK has no RunUntil: add the argument older or released")
+	} else if calls == "" {
+		return runUntil(ctx, a, election)
+	}
+	for ctx.Err() == nil {
+		err := election.Run(ctx, a.olderWork)
+		if errors.Is(err, tenure.ErrClosed) {
+			break
+		} else if ctx.Err() == nil && !errors.As(err, new(*tenure.LostError)) {
+			return fmt.Errorf("the election has ended: %v", err)
 		}
 	}
-	fmt.Println("shut down")
+	return nil
 }
