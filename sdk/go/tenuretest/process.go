@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -46,19 +47,15 @@ func startProcess(binary string) (*process, error) {
 	var stderr limitedBuffer
 	p := &process{command: exec.Command(binary, strings.Fields(arguments)...), exited: make(chan struct{})}
 	p.command.Stdout, p.command.Stderr, p.command.WaitDelay = writer, &stderr, time.Second
-	// A paused server cannot notice the death of its parent, but the kernel resumes an orphaned process group.
-	p.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	err = p.command.Start()
+	p.command.SysProcAttr = processAttributes()
+	started := make(chan error)
+	go p.run(started)
+	err = <-started
 	writer.Close()
 	if err != nil {
 		stdout.Close()
 		return nil, err
 	}
-	go func() {
-		defer close(p.exited)
-		// The server always ends by a signal or a failure, which its output explains.
-		_ = p.command.Wait()
-	}()
 	if err := p.readReady(stdout); err != nil {
 		p.kill()
 		stdout.Close()
@@ -69,6 +66,19 @@ func startProcess(binary string) (*process, error) {
 		stdout.Close()
 	}()
 	return p, nil
+}
+
+// run starts the server, and waits for its exit.
+func (p *process) run(started chan<- error) {
+	defer close(p.exited)
+	// Linux takes the end of this thread for the death of the parent.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	err := p.command.Start()
+	if started <- err; err == nil {
+		// The server always ends by a signal or a failure, which its output explains.
+		_ = p.command.Wait()
+	}
 }
 
 func (p *process) readReady(stdout *os.File) error {
