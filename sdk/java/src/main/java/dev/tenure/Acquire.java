@@ -107,7 +107,7 @@ record Acquire(
             } finally {
                 // Even after a denial, an attempt that was cut off may still arrive and be granted.
                 if (mustGiveUp || call.inDoubt) {
-                    onRelease.accept(CompletableFuture.runAsync(() -> giveUp(call, id), Threads::startOrRun));
+                    startGivingUp(call, id, onRelease);
                 } else {
                     client.end(call);
                 }
@@ -245,6 +245,16 @@ record Acquire(
             return releaseId(id).text("outcome").equals("BARRED");
         } catch (TenureException unconfirmed) {
             return false;
+        }
+    }
+
+    private void startGivingUp(Call call, String id, Consumer<CompletableFuture<Void>> onRelease) {
+        try {
+            onRelease.accept(CompletableFuture.runAsync(() -> giveUp(call, id), Threads::startOrRun));
+        } catch (OutOfMemoryError full) {
+            // Closing the client must not wait for a release that was never sent.
+            client.end(call);
+            throw full;
         }
     }
 

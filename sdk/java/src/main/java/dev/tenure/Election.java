@@ -1,8 +1,11 @@
 package dev.tenure;
 
+import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
@@ -32,11 +35,132 @@ public final class Election {
         void run(Lease lease) throws E, InterruptedException;
     }
 
+    /** Tests whether this candidate is fit to lead. */
+    @FunctionalInterface
+    public interface HealthCheck {
+        /** Fails by returning false or throwing. It is interrupted when it times out. */
+        boolean isHealthy() throws Exception;
+    }
+
     private static final long CAMPAIGN_RETRY_DELAY = 500 * Clock.MILLISECOND;
     private final Acquire acquire;
+    private final Candidacy candidacy;
+    private final RunSettings settings;
 
-    Election(Acquire acquire) {
+    Election(Acquire acquire, Duration stopBefore) {
         this.acquire = acquire;
+        candidacy = new Candidacy(acquire.client().transport.warnings);
+        settings = new RunSettings(acquire.duration(), stopBefore);
+    }
+
+    /**
+     * Campaigns and leads until {@code shutdown} completes, normally or not, or the client is closed. It runs the work
+     * on a new daemon thread for each {@link Term}, and campaigns again after a loss, a yield or a failed health check.
+     * It also returns if the work returns without being cancelled.
+     *
+     * <p>The lease is released only after the work has returned, or has passed on its cancellation as an
+     * InterruptedException or a LeaseLostException of this term. After any other exception it is left to expire. By
+     * default, it is renewed every 2/15 of the duration, and a leader that cannot renew has a third of it to stop.
+     *
+     * @throws E what the work throws. After a loss, a yield or a failed health check, an exception is only logged.
+     * @throws StillRunningException if cancelled work has not stopped in time. End the process.
+     * @throws InterruptedException if the caller was interrupted, which is a shutdown. The term has ended, and an
+     *     exception of the work is suppressed.
+     * @throws TenureException if the campaign is rejected, or this election is already running
+     */
+    public <E extends Exception> void runUntil(CompletionStage<?> shutdown, Term.Work<E> work)
+            throws E, InterruptedException {
+        ElectionRun run = newRun(work);
+        RunSignals signals = run.signals;
+        Arguments.required("shutdown", shutdown).whenComplete((value, failure) -> signals.requestShutdown());
+        run.begin();
+        try {
+            run.<E>runOrThrow();
+        } finally {
+            run.end();
+        }
+    }
+
+    /** Prepares an elector, which does the work of {@link #runUntil} in the background, and sends nothing. */
+    public Elector elector(Term.Work<?> work) {
+        return new Elector(newRun(work));
+    }
+
+    private synchronized ElectionRun newRun(Term.Work<?> work) {
+        return new ElectionRun(acquire, new RunSettings(settings), candidacy, work);
+    }
+
+    /**
+     * Sets a callback that follows each term of this candidate. Like the other settings of an election, it applies to
+     * later calls of {@link #runUntil} and {@link #elector}. An exception of a callback is only logged.
+     */
+    public synchronized Election onStopped(Runnable callback) {
+        settings.onStopped = Arguments.required("onStopped", callback);
+        return this;
+    }
+
+    /** Sets a callback for each new leader, including this candidate. It runs on a thread of its own. */
+    public synchronized Election onNewLeader(Consumer<Leader> callback) {
+        settings.onNewLeader = Arguments.required("onNewLeader", callback);
+        return this;
+    }
+
+    /** Sets a check that must pass for this candidate to campaign. A leader steps down when it fails. */
+    public synchronized Election healthCheck(HealthCheck check) {
+        settings.healthCheck = Arguments.required("healthCheck", check);
+        return this;
+    }
+
+    /** Sets the time from the end of one health check to the start of the next. The default is 1 s. */
+    public synchronized Election healthCheckInterval(Duration interval) {
+        settings.checkInterval = Durations.nanos("healthCheckInterval", interval, Clock.MILLISECOND);
+        return this;
+    }
+
+    /** Sets the time after which a health check has failed. The default is a third of the duration, at least 1 s. */
+    public synchronized Election healthCheckTimeout(Duration timeout) {
+        settings.checkTimeout = Durations.nanos("healthCheckTimeout", timeout, Clock.MILLISECOND);
+        return this;
+    }
+
+    /** Sets the number of consecutive failed checks after which a leader steps down. The default is 1. */
+    public synchronized Election healthCheckFailures(int failures) {
+        if (failures < 1) {
+            throw TenureException.misuse("healthCheckFailures is " + failures + ", but must be 1 or more");
+        }
+        settings.checkFailures = failures;
+        return this;
+    }
+
+    /** Reads the current leader from the cluster, with a linearizable read. It returns nothing if nobody leads. */
+    public Optional<Leader> leader() throws InterruptedException {
+        return acquire.client().get(acquire.name()).flatMap(Election::leaderOf);
+    }
+
+    /** Reads the clock, and returns whether this candidate leads. It sends nothing. */
+    public boolean isLeader() {
+        return candidacy.isLeader();
+    }
+
+    /** Returns the state of this candidate, for metrics. It sends nothing. */
+    public ElectionStatus status() {
+        return candidacy.status();
+    }
+
+    /** Calls {@link #checkHealth(Duration)} with no tolerance. */
+    public void checkHealth() {
+        candidacy.checkHealth(0);
+    }
+
+    /**
+     * Checks for stuck work, for a liveness probe. It sends nothing, and neither an outage nor a failing
+     * {@link #healthCheck} fails it. A lease from {@link #campaign} counts as running work until it is closed or this
+     * candidate campaigns again.
+     *
+     * @throws StillRunningException if work still runs more than this time after its lease expired or it was given up
+     */
+    public void checkHealth(Duration tolerance) {
+        candidacy.checkHealth(Durations.nanos("tolerance", tolerance, 0));
     }
 
     /**
@@ -45,10 +169,32 @@ public final class Election {
      * @throws TenureException of the kind REFUSED or MISUSE
      */
     public Lease campaign() throws InterruptedException {
+        candidacy.beginCampaign();
+        try {
+            Lease lease = awaitGrant();
+            try {
+                candidacy.track(lease);
+            } catch (OutOfMemoryError full) {
+                lease.close();
+                throw full;
+            }
+            candidacy.countTerm();
+            return lease;
+        } finally {
+            candidacy.endCampaign();
+        }
+    }
+
+    private Lease awaitGrant() throws InterruptedException {
+        WaitListener listener = candidacy.listener(CredentialGrace.DEFAULT_PATIENCE);
         while (true) {
             try {
-                return acquire.run(Long.MAX_VALUE).orElseThrow();
+                if (!candidacy.hasStuckWork() || acquire.client().isClosed()) {
+                    return acquire.run(Long.MAX_VALUE, new CompletableFuture<>(), release -> {}, listener)
+                            .orElseThrow();
+                }
             } catch (TenureException failure) {
+                candidacy.noteError(failure);
                 if (!failure.isTemporary()) {
                     throw failure;
                 }
@@ -181,9 +327,12 @@ public final class Election {
         }
     }
 
-    private static Optional<Leader> leaderAfter(Watch.Event event) {
-        LeaseInfo lease = event.lease();
-        boolean leads = !event.type().equals("DELETED") && lease.state().equals("HELD");
+    static Optional<Leader> leaderAfter(Watch.Event event) {
+        return event.type().equals("DELETED") ? Optional.empty() : leaderOf(event.lease());
+    }
+
+    private static Optional<Leader> leaderOf(LeaseInfo lease) {
+        boolean leads = lease.state().equals("HELD");
         return leads ? Optional.of(new Leader(lease.holder(), lease.token(), lease.holderData())) : Optional.empty();
     }
 }

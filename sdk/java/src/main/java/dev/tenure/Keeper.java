@@ -66,6 +66,8 @@ final class Keeper {
 
     /** Ends the holds that still last, and returns the leases that no work callback will release. */
     synchronized List<Lease> endAll() {
+        // The process may exit before the next tick has logged a recent loss.
+        leases.forEach(Lease::signal);
         // The order matters: work that begins after the end of its lease does not run.
         return leases.stream().filter(lease -> lease.hold.endForClose() && lease.work == null).toList();
     }

@@ -55,7 +55,8 @@ public final class LeaseBuilder {
 
     /**
      * Sets the time that work has to stop: a hold that is not renewed counts as lost so long before its deadline. It is
-     * at most a third of the duration. The default is a twentieth, and at most 250 ms.
+     * at most a third of the duration. The default is a twentieth, and at most 250 ms. For {@link Election#runUntil}
+     * and {@link Elector}, it is a third.
      */
     public LeaseBuilder stopBefore(Duration stopBefore) {
         this.stopBefore = stopBefore;
@@ -186,7 +187,7 @@ public final class LeaseBuilder {
         }
         var all = new HashMap<>(labels);
         all.putIfAbsent("tenure.dev/kind", "election");
-        return new Election(prepare(all, null));
+        return new Election(prepare(all, null), stopBefore);
     }
 
     /**

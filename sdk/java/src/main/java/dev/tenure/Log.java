@@ -38,7 +38,15 @@ final class Log {
         try {
             callback.run();
         } catch (Throwable failure) {
+            warnOfCallback(name, failure);
+        }
+    }
+
+    private static void warnOfCallback(String name, Throwable failure) {
+        try {
             warn("the callback " + name + " failed", failure);
+        } catch (OutOfMemoryError full) {
+            // The caller must go on without this warning.
         }
     }
 }

@@ -1,0 +1,136 @@
+package dev.tenure;
+
+import dev.tenure.ElectionStatus.State;
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.OptionalLong;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.AtomicReference;
+
+/** The local state that all calls of one election share. Each query reads the clock, and sends nothing. */
+final class Candidacy {
+    /** The thread of a health check that may still run, or null. It can outlive its run. */
+    volatile Thread checkThread;
+    private final CredentialGrace credentials;
+    /** The leases of recent terms, the oldest first. There are several only if work has outlived its term. */
+    private final List<Lease> leases = new CopyOnWriteArrayList<>();
+    private final AtomicInteger campaigns = new AtomicInteger();
+    private final AtomicLong terms = new AtomicLong();
+    /** The signals of the runUntil or the elector in progress, or null. */
+    private final AtomicReference<RunSignals> run = new AtomicReference<>();
+    private volatile TenureException lastError;
+
+    Candidacy(Warnings warnings) {
+        credentials = new CredentialGrace(warnings);
+    }
+
+    void beginRun(RunSignals signals) {
+        if (!run.compareAndSet(null, signals)) {
+            throw TenureException.misuse("this election is already running: wait for its runUntil to return or close "
+                    + "its elector, or use another election with another holder name");
+        }
+        forgetEndedTerms();
+    }
+
+    void endRun() {
+        run.set(null);
+    }
+
+    void beginCampaign() {
+        forgetEndedTerms();
+        campaigns.incrementAndGet();
+    }
+
+    void endCampaign() {
+        campaigns.decrementAndGet();
+    }
+
+    /** Returns the listener of a campaign, which retries rejected credentials for this time. */
+    WaitListener listener(long patience) {
+        return new WaitListener() {
+            @Override
+            public void accepted(Json response) {
+                credentials.accepted(response);
+                lastError = null;
+            }
+
+            @Override
+            public boolean failed(TenureException failure) {
+                lastError = failure;
+                return credentials.retries(failure, patience, Clock.now());
+            }
+        };
+    }
+
+    void noteError(TenureException failure) {
+        lastError = failure;
+    }
+
+    /** Makes a lease visible to the queries, until it is released or its work has ended. */
+    void track(Lease lease) {
+        leases.removeIf(earlier -> !isInUse(earlier));
+        leases.add(lease);
+    }
+
+    void countTerm() {
+        terms.incrementAndGet();
+    }
+
+    /** An application that campaigns again has finished with a lost lease that it got without a work callback. */
+    private void forgetEndedTerms() {
+        leases.removeIf(lease -> lease.work == null && lease.hold.remaining(Clock.now()) == 0);
+    }
+
+    private static boolean isInUse(Lease lease) {
+        return !lease.hold.isReleased() && (lease.work == null || !lease.work.hasEnded());
+    }
+
+    /** Returns whether work that was given up still runs. */
+    boolean hasStuckWork() {
+        return leases.stream()
+                .anyMatch(lease -> isInUse(lease) && lease.work != null && lease.work.givenUpAt() != Long.MAX_VALUE);
+    }
+
+    private Lease newest() {
+        Lease newest = null;
+        for (Lease lease : leases) {
+            newest = isInUse(lease) ? lease : newest;
+        }
+        return newest;
+    }
+
+    boolean isLeader() {
+        Lease lease = newest();
+        return lease != null && lease.hold.remaining(Clock.now()) > 0;
+    }
+
+    ElectionStatus status() {
+        Lease lease = newest();
+        Duration remaining = lease == null ? Duration.ZERO : lease.remaining();
+        State state = lease == null ? stateWithoutLease() : remaining.isZero() ? State.STOPPING : State.LEADING;
+        OptionalLong token = state == State.LEADING ? OptionalLong.of(lease.token()) : OptionalLong.empty();
+        return new ElectionStatus(state, token, remaining, terms.get(), Optional.ofNullable(lastError));
+    }
+
+    private State stateWithoutLease() {
+        RunSignals signals = run.get();
+        if (signals != null && !signals.isHealthy()) {
+            return State.UNHEALTHY;
+        }
+        return signals != null || campaigns.get() > 0 ? State.CAMPAIGNING : State.IDLE;
+    }
+
+    void checkHealth(long tolerance) {
+        // The clock is read first: work that is seen running afterwards was running at this time.
+        long now = Clock.now();
+        for (Lease lease : leases) {
+            long givenUpAt = lease.work == null ? Long.MAX_VALUE : lease.work.givenUpAt();
+            if (now - Math.min(lease.hold.deadline(), givenUpAt) > tolerance && isInUse(lease)) {
+                throw new StillRunningException(lease.name(), lease.token());
+            }
+        }
+    }
+}
