@@ -75,6 +75,16 @@ public final class Client implements AutoCloseable {
         return AcquireAll.run(requests, Math.max(TimeUnit.NANOSECONDS.convert(wait), 0));
     }
 
+    /** Prepares the heartbeat of a node, and sends nothing. An empty name means the name of this host. */
+    public HeartbeatBuilder heartbeat(String node) {
+        return new HeartbeatBuilder(this, node);
+    }
+
+    /** Prepares a list or a watch of the nodes that send heartbeats, and sends nothing. */
+    public NodesBuilder nodes() {
+        return new NodesBuilder(this);
+    }
+
     /** Shows a lease, or returns nothing if there is none. */
     public Optional<LeaseInfo> get(String name) throws InterruptedException {
         try {

@@ -42,6 +42,11 @@ public final class Watch implements AutoCloseable {
     /** The time after which a stream is dead. A replica sends a bookmark at least every 5 s. */
     private static final long MAX_SILENCE = 8 * Clock.SECOND;
 
+    /** The events of the newest update, with the fields that {@link LeaseInfo} lacks. */
+    volatile List<Json> lastEvents = List.of();
+    /** Whether the newest update came from a replica without a quorum. */
+    volatile boolean wasStale;
+    private final List<Json> rawEvents = new ArrayList<>();
     private final Client client;
     private final Call call;
     private final List<Event> events = new ArrayList<>();
@@ -57,6 +62,7 @@ public final class Watch implements AutoCloseable {
         seen = afterRevision;
         call = new Call(client.transport, () -> {
             events.clear();
+            rawEvents.clear();
             return path + "&afterRevision=" + seen + "&sendInitial=" + (sendInitial && seen == 0);
         }, null);
         call.maxSilence = MAX_SILENCE;
@@ -119,9 +125,11 @@ public final class Watch implements AutoCloseable {
 
     private Update read() throws InterruptedException {
         events.clear();
+        rawEvents.clear();
         while (true) {
             Json message = call.next();
             for (Json event : message.list("events")) {
+                rawEvents.add(event);
                 events.add(new Event(event.text("type"), LeaseInfo.of(event.get("lease")),
                         event.text("previousHolder"), event.text("reason"), event.number("revision"),
                         event.optional("result").map(HoldResult::of)));
@@ -133,6 +141,8 @@ public final class Watch implements AutoCloseable {
                     boolean isBehind = message.number("bookmark") <= seen && seen < applied;
                     contact.heard(Clock.now(), message.text("stale").equals("true"), isBehind);
                 }
+                wasStale = message.text("stale").equals("true");
+                lastEvents = List.copyOf(rawEvents);
                 seen = Math.max(seen, message.number("bookmark"));
                 return new Update(List.copyOf(events), seen);
             }
