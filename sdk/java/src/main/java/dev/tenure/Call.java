@@ -99,6 +99,7 @@ final class Call implements AutoCloseable {
     Json next() throws InterruptedException {
         long deadline = Clock.now() + timeout;
         var outage = new Outage();
+        boolean hasReplacedToken = false;
         if (maxSilence > 0) {
             pace.openStream(Clock.now());
         }
@@ -127,6 +128,10 @@ final class Call implements AutoCloseable {
                     continue;
                 }
                 boolean mustRetry = listener != null && !closed && listener.failed(failure);
+                if (transport.replacesToken(failure) && !hasReplacedToken) {
+                    hasReplacedToken = true;
+                    continue;
+                }
                 // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
                 if (!failure.isTemporary() && !mustRetry && !failure.reason().equals("WAIT_MOVED")) {
                     throw wasInDoubt ? failure.afterDoubt() : failure;

@@ -3,7 +3,6 @@ package dev.tenure;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.nio.ByteBuffer;
-import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
 import java.security.PrivateKey;
@@ -19,7 +18,7 @@ import java.util.List;
 import java.util.regex.MatchResult;
 import java.util.regex.Pattern;
 
-/** Finds certificates and keys in the content of files. No error shows any part of a key. */
+/** Finds certificates and keys in PEM text. Errors name the file or the option, and never show any part of a key. */
 final class Pem {
     /** A section, whose groups are its label and its body. */
     private static final Pattern SECTION =
@@ -28,7 +27,7 @@ final class Pem {
     private Pem() {}
 
     /** Returns at least one certificate, and skips keys and text. */
-    static List<Certificate> certificates(Path file, byte[] content) throws IOException {
+    static List<Certificate> certificates(Object file, byte[] content) throws IOException {
         var found = new ArrayList<Certificate>();
         List<MatchResult> sections = sections(content);
         try {
@@ -52,7 +51,7 @@ final class Pem {
     }
 
     /** Returns the private half of a public key. It may have the form PKCS #8, PKCS #1 or SEC 1. */
-    static PrivateKey key(Path file, byte[] content, PublicKey half) throws IOException {
+    static PrivateKey key(Object file, byte[] content, PublicKey half) throws IOException {
         MatchResult section = sections(content).stream().filter(each -> each.group(1).endsWith("PRIVATE KEY"))
                 .findFirst().orElseThrow(() -> new IOException(file + " must have a private key in PEM form"));
         if (section.group(1).startsWith("ENCRYPTED") || section.group(2).contains("4,ENCRYPTED")) {

@@ -165,6 +165,9 @@ final class Renewal {
     /** Notes a failure, and returns the time of the attempt that follows from it. */
     private synchronized long failed(Lane lane, Exception failure) {
         if (!ended) {
+            if (failure instanceof TenureException rejection) {
+                transport.replacesToken(rejection);
+            }
             noteFailure(failure);
             // Clients that have lost the same replica come back at different times.
             lane.due = lane.sent + (long) (pause * (1 + Math.random()) / 2);

@@ -1,22 +1,24 @@
 package dev.tenure;
 
 import java.io.IOException;
-import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
 import java.security.cert.Certificate;
 import java.security.cert.X509Certificate;
 import java.util.Arrays;
+import java.util.concurrent.locks.ReentrantLock;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 
-/** The files for TLS, which each new connection reads again. A path is null if there is no such file. */
+/** The credentials for TLS. Each new connection reads those in files again. A source is null if it is not set. */
 final class TlsFiles {
-    private final Path ca;
-    private final Path cert;
-    private final Path key;
+    /** A monitor would pin a virtual thread while it reads the files. */
+    private final ReentrantLock lock = new ReentrantLock();
+    private final PemSource ca;
+    private final PemSource cert;
+    private final PemSource key;
     private final boolean hasToken;
 
     /** The last good content of the files, from which the managers were made. */
@@ -28,7 +30,8 @@ final class TlsFiles {
     private SSLContext context;
 
     /** Reads the files, and fails if one cannot be used. Without a file for the key, it is beside the certificate. */
-    TlsFiles(Path ca, Path cert, Path key, boolean hasToken) throws IOException, GeneralSecurityException {
+    TlsFiles(PemSource ca, PemSource cert, PemSource key, boolean hasToken)
+            throws IOException, GeneralSecurityException {
         this.ca = ca;
         this.cert = cert;
         this.key = key == null ? cert : key;
@@ -38,12 +41,30 @@ final class TlsFiles {
         context = newContext();
     }
 
+    /** Uses a context of the application for all connections. */
+    TlsFiles(SSLContext context) {
+        ca = null;
+        cert = null;
+        key = null;
+        hasToken = false;
+        this.context = context;
+    }
+
     boolean hasCertificate() {
         return cert != null;
     }
 
     /** Returns the context of a new connection. A file that cannot be used, as during a renewal, counts as before. */
-    synchronized SSLContext context(Warnings warnings) throws GeneralSecurityException {
+    SSLContext context(Warnings warnings) throws GeneralSecurityException {
+        lock.lock();
+        try {
+            return reload(warnings);
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    private SSLContext reload(Warnings warnings) throws GeneralSecurityException {
         boolean changed = false;
         try {
             changed = loadAuthorities();
@@ -72,7 +93,7 @@ final class TlsFiles {
 
     /** Tells whether the authorities have changed. */
     private boolean loadAuthorities() throws IOException, GeneralSecurityException {
-        byte[] content = ca == null ? null : TextFile.read("caFile", ca);
+        byte[] content = ca == null ? null : ca.read("caFile");
         if (Arrays.equals(content, caContent)) {
             return false;
         }
@@ -93,7 +114,7 @@ final class TlsFiles {
         if (cert == null) {
             return false;
         }
-        byte[][] content = {TextFile.read("the certificate", cert), TextFile.read("the key", key)};
+        byte[][] content = {cert.read("the certificate"), key.read("the key")};
         if (Arrays.deepEquals(content, identityContent)) {
             return false;
         }

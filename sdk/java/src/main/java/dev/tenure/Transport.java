@@ -21,7 +21,7 @@ final class Transport {
     final long timeout;
     /** The files for TLS, or null if no URL uses it. */
     final TlsFiles files;
-    final Warnings warnings = new Warnings();
+    final Warnings warnings;
     final LossLog losses = new LossLog();
     final Pace.Latency latency = new Pace.Latency();
     final Order order;
@@ -38,7 +38,10 @@ final class Transport {
     private boolean used;
     private boolean closed;
 
-    Transport(List<Url> urls, TlsFiles files, Callable<String> token, long timeout, boolean discovers) {
+    Transport(
+            List<Url> urls, TlsFiles files, Callable<String> token, long timeout, boolean discovers,
+            Warnings warnings) {
+        this.warnings = warnings;
         order = new Order(urls.stream().map(url -> new Endpoint(this, url)).toList());
         pool = new Pool(order);
         this.files = files;
@@ -150,6 +153,15 @@ final class Transport {
         }
         lastToken = text;
         return text;
+    }
+
+    /** Returns whether the next attempt asks a function for a new token, because of this failure. */
+    boolean replacesToken(TenureException failure) {
+        if (failure.isUnauthenticated() && token instanceof TokenSupplier supplier) {
+            supplier.reject();
+            return true;
+        }
+        return false;
     }
 
     Json unary(String path, Object body) throws InterruptedException {
