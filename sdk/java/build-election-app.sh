@@ -3,11 +3,18 @@
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 mkdir -p "${1:?usage: build-election-app.sh DIR [CHECKOUT]}/classes"
+sdk=${2:-$here/../..}/sdk/java/src/main/java/dev/tenure
+app=$here/src/test/java/dev/tenure
+out=$1
+set -- "$app/ElectionApp.java" "$app/FaultyWork.java" "$app/FullHeap.java"
+# An SDK without runUntil runs only the older calls.
+[ ! -f "$sdk/Term.java" ] || set -- "$@" "$app/RunUntilApp.java"
 # Strings are joined without invokedynamic, whose first use takes seconds on a busy machine.
-javac -J-XX:TieredStopAtLevel=1 -XDstringConcat=inline --release 17 -encoding UTF-8 -d "$1/classes" \
-    "${2:-$here/../..}"/sdk/java/src/main/java/dev/tenure/*.java "$here/src/test/java/dev/tenure/ElectionApp.java"
-cat >"$1/election-app" <<'SCRIPT'
+javac -J-XX:TieredStopAtLevel=1 -XDstringConcat=inline --release 17 -encoding UTF-8 -d "$out/classes" "$sdk"/*.java "$@"
+cat >"$out/election-app" <<'SCRIPT'
 #!/bin/sh
-exec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx64m -cp "$(dirname "$0")/classes" dev.tenure.ElectionApp "$@"
+heap=64m
+[ "${5:-}" != full-heap ] || heap=32m
+exec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC "-Xmx$heap" -cp "$(dirname "$0")/classes" dev.tenure.ElectionApp "$@"
 SCRIPT
-chmod +x "$1/election-app"
+chmod +x "$out/election-app"

@@ -1,45 +1,81 @@
 package dev.tenure;
 
+import static dev.tenure.FaultyWork.micros;
+
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.time.Duration;
-import java.time.Instant;
-import java.time.temporal.ChronoUnit;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.locks.LockSupport;
 import java.util.function.BiConsumer;
 import java.util.stream.Stream;
 
 /** The application of the election matrix. sdk-tests/README.md describes its arguments and its log. */
-record ElectionApp(String fault, Duration duration) implements Election.Work<RuntimeException> {
-    private static final long STEP_MICROS =
-            1000 * Long.parseLong(System.getenv().getOrDefault("ELECTION_STEP_MS", "10"));
+final class ElectionApp {
+    /** Campaigns until the signal, which is SIGTERM. */
+    interface Candidate {
+        void run(LeaseBuilder builder, String fault, Duration duration, CompletableFuture<Void> signal)
+                throws Exception;
+    }
+
+    private ElectionApp() {}
 
     public static void main(String[] args) throws Exception {
-        if (args.length < 5) {
-            throw new IllegalArgumentException("usage: election-app URLS NAME HOLDER DURATION_MS FAULT [released]");
+        String calls = args.length == 6 ? args[5] : "";
+        if (args.length < 5 || args.length > 6 || !calls.matches("|older|released")) {
+            throw new IllegalArgumentException(
+                    "usage: election-app URLS NAME HOLDER DURATION_MS FAULT [older|released]");
         }
+        String fault = args[4];
+        var signal = new CompletableFuture<Void>();
         var exitCode = new CompletableFuture<Integer>();
+        Client client = Client.builder().urls(args[0].split(",")).build();
         Thread main = Thread.currentThread();
         Runtime.getRuntime().addShutdownHook(new Thread(() -> {
-            main.interrupt();
-            Runtime.getRuntime().halt(exitCode.completeOnTimeout(1, 2, TimeUnit.MINUTES).join());
-        }));
-        var app = new ElectionApp(args[4], Duration.ofMillis(Long.parseLong(args[3])));
-        try (Client client = Client.builder().urls(args[0].split(",")).build()) {
-            if (app.fault.equals("observe")) {
-                observe(client.lease(args[1]).election(), args.length > 5);
-            } else {
-                app.campaign(client.lease(args[1]).holder(args[2]).duration(app.duration), args.length == 5);
+            signal.complete(null);
+            if (fault.equals("close")) {
+                client.close();
+            } else if (fault.equals("observe") || !calls.isEmpty()) {
+                main.interrupt();
             }
-        } catch (InterruptedException shutdown) {
-            System.out.println("shut down");
-            exitCode.complete(0);
+            int code = exitCode.completeOnTimeout(1, 10, TimeUnit.MINUTES).join();
+            if (code == 0) {
+                System.out.println("shut down");
+            }
+            Runtime.getRuntime().halt(code);
+        }));
+        try {
+            try (client) {
+                if (fault.equals("observe")) {
+                    observe(client.lease(args[1]).election(), calls.equals("released"));
+                } else {
+                    Duration duration = Duration.ofMillis(Long.parseLong(args[3]));
+                    candidate(calls).run(client.lease(args[1]).holder(args[2]), fault, duration, signal);
+                }
+            } catch (InterruptedException shutdown) {
+                // The older calls end in this way.
+            }
+            exitCode.complete(signal.isDone() ? 0 : 1);
         } finally {
             exitCode.complete(1);
         }
+    }
+
+    private static Candidate candidate(String calls) throws ReflectiveOperationException {
+        if (calls.isEmpty()) {
+            return (Candidate) Class.forName("dev.tenure.RunUntilApp").getDeclaredConstructor().newInstance();
+        }
+        return (builder, fault, duration, signal) -> {
+            try {
+                campaign(builder.duration(duration), new FaultyWork(fault, duration, duration.dividedBy(2)),
+                        calls.equals("older"));
+            } catch (TenureException failure) {
+                if (!fault.equals("close") || !signal.isDone() || failure.kind() != TenureException.Kind.MISUSE) {
+                    throw failure;
+                }
+            }
+        };
     }
 
     /** Finds a method that the SDK of an earlier release lacks. */
@@ -63,62 +99,28 @@ record ElectionApp(String fault, Duration duration) implements Election.Work<Run
         }
     }
 
-    private void campaign(LeaseBuilder builder, boolean isSafe) throws Exception {
+    private static void campaign(LeaseBuilder builder, FaultyWork faulty, boolean isSafe) throws Exception {
         Optional<Method> releaseOnError = method(LeaseBuilder.class, "releaseOnError");
         if (isSafe && releaseOnError.isPresent()) {
             releaseOnError.get().invoke(builder, false);
         }
         Method run = method(Election.class, isSafe ? "runOnNewThread" : "run")
                 .orElse(Election.class.getMethod("run", Election.Work.class));
+        Election.Work<RuntimeException> work = lease -> {
+            var lost = lease.lost();
+            // The lease is asked last, because its answer also updates the future.
+            faulty.run(lease.token(), () -> !lost.isDone() || lost.getNow(null) == null || !lease.remaining().isZero(),
+                    Thread.currentThread()::isInterrupted);
+        };
         System.out.println("campaigning");
         while (true) {
             try {
-                run.invoke(builder.election(), this);
+                run.invoke(builder.election(), work);
             } catch (InvocationTargetException ended) {
                 if (!(ended.getCause() instanceof LeaseLostException)) {
                     throw ended.getCause() instanceof Exception cause ? cause : ended;
                 }
             }
         }
-    }
-
-    @Override
-    public void run(Lease lease) throws InterruptedException {
-        long elected = micros();
-        if (fault.equals("panic")) {
-            new Thread(() -> uninterruptibleStep(lease.token())).start();
-            Thread.sleep(100);
-            throw new IllegalStateException("the work has failed");
-        }
-        var lost = lease.lost();
-        while (!Thread.currentThread().isInterrupted()) {
-            long now = micros();
-            // The lease is asked last, because its answer also updates the future.
-            if (!lost.isDone() || lost.getNow(null) == null || !lease.remaining().isZero()) {
-                System.out.println("working " + now + " " + lease.token());
-            }
-            if (fault.equals("block") && now - elected > 300_000) {
-                while (micros() - now < STEP_MICROS) {
-                    Thread.onSpinWait();
-                }
-            } else {
-                LockSupport.parkNanos(STEP_MICROS * 1000);
-            }
-        }
-        if (fault.equals("slow-stop")) {
-            System.out.println("stopping");
-            new CompletableFuture<>().completeOnTimeout(null, duration.toMillis() / 2, TimeUnit.MILLISECONDS).join();
-        }
-    }
-
-    private void uninterruptibleStep(long token) {
-        for (long end = micros() + duration.toMillis() * 1000 / 4; micros() < end; ) {
-            System.out.println("working " + micros() + " " + token);
-            LockSupport.parkNanos(STEP_MICROS * 1000);
-        }
-    }
-
-    private static long micros() {
-        return ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
     }
 }
