@@ -10,7 +10,6 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
-import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -239,22 +238,6 @@ final class ReplicaTests {
         Client distrustful = secure.get().caFile(null).timeout(Duration.ofSeconds(1)).build();
         equal(fails(TenureException.class, () -> distrustful.get("secure")).kind(), Kind.NOT_APPLIED);
         equal(fails(TenureException.class, Client.builder().bearerToken("without-tls")::build).kind(), Kind.MISUSE);
-    }
-
-    public static void theExamplesOfTheReadmeRun() throws Exception {
-        String[] blocks = Files.readString(Path.of(System.getProperty("sdk.dir"), "README.md")).split("```java\n");
-        List<String> lastWords = List.of("step 3 with token", "stepping down", "shard 3 has drained");
-        equal(blocks.length - 1, lastWords.size());
-        String classes = System.getProperty("java.class.path");
-        for (int at = 1; at < blocks.length; at++) {
-            Path file = Files.writeString(Path.of(classes, "Example.java"), blocks[at].split("```")[0]);
-            Process java = new ProcessBuilder("java", "-XX:TieredStopAtLevel=1", "-cp", classes, file.toString())
-                    .redirectError(ProcessBuilder.Redirect.INHERIT).start();
-            Runner.CLEANUPS.push(java::destroy);
-            equal(java.waitFor(), 0);
-            String words = lastWords.get(at - 1);
-            equal(java.inputReader().lines().anyMatch(line -> line.startsWith(words)), true);
-        }
     }
 
     static Client connect(String... urls) {

@@ -46,8 +46,11 @@ final class Runner {
                 CLEANUPS.pop().run();
             }
         }
-        System.out.println(failed + " of " + tests.size() + " tests failed.");
-        System.exit(failed > 0 || tests.isEmpty() ? 1 : 0);
+        List<Method> parallel = ParallelTests.select(selected);
+        failed += ParallelTests.run(parallel);
+        int count = tests.size() + parallel.size();
+        System.out.println(failed + " of " + count + " tests failed.");
+        System.exit(failed > 0 || count == 0 ? 1 : 0);
     }
 
     static <T> Future<T> spawn(Callable<T> work) {

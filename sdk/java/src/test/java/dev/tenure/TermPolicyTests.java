@@ -1,0 +1,62 @@
+package dev.tenure;
+
+import static dev.tenure.Runner.equal;
+import static dev.tenure.VectorTests.nanos;
+
+import dev.tenure.TermPolicy.Action;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.List;
+import java.util.Locale;
+
+/** Checks the decisions about a term, which need no server. */
+final class TermPolicyTests {
+    private TermPolicyTests() {}
+
+    public static void termDecisionsMatchTheVectors() throws Exception {
+        for (Json each : VectorTests.cases("terms.json", "cases")) {
+            var policy = new TermPolicy(nanos(each, "duration_ms"), nanos(each, "stop_ms"));
+            for (Json step : each.list("steps")) {
+                Action action = feed(policy, step);
+                boolean ends = action == Action.END;
+                String where = each.text("name") + " at " + step.text("at_ms");
+                equal(List.of(where, name(action), !ends ? "" : policy.releases() ? "release" : "expire",
+                                ends ? name(policy.then()) : "", name(policy.state()), policy.timer()),
+                        List.of(where, step.text("action"), step.text("lease"), step.text("then"), step.text("state"),
+                                step.has("timer_ms") ? nanos(step, "timer_ms") : TermPolicy.NEVER));
+            }
+        }
+    }
+
+    public static void theDefaultTimingScalesWithTheDuration() {
+        var duration = Duration.ofSeconds(15);
+        equal(new RunSettings(duration, null).terms, new Hold.Terms(5 * Clock.SECOND, 2 * Clock.SECOND));
+        equal(new RunSettings(duration, Duration.ofSeconds(1)).terms, new Hold.Terms(Clock.SECOND, 2 * Clock.SECOND));
+        equal(new RunSettings(duration, null).checkTimeout, 5 * Clock.SECOND);
+        equal(new RunSettings(Duration.ofMillis(1500), null).checkTimeout, Clock.SECOND);
+    }
+
+    public static void theUptimeIsParsed() {
+        byte[] line = "12345.67 890.12\n".getBytes(StandardCharsets.US_ASCII);
+        equal(Clock.parseSeconds(line, line.length), 12_345_670 * Clock.MILLISECOND);
+        equal(Clock.parseSeconds(line, -1), 0L);
+    }
+
+    private static Action feed(TermPolicy policy, Json step) {
+        long now = nanos(step, "at_ms");
+        return switch (step.text("event")) {
+            case "shutdown" -> policy.onShutdown(now);
+            case "unhealthy" -> policy.onUnhealthy(now);
+            case "yield" -> policy.onYield();
+            case "lost" -> policy.onLoss(now, nanos(step, "remaining_ms"), step.text("revoked").equals("true"));
+            case "timer" -> policy.onTimer(now);
+            case "ended" -> policy.onEnd(TermPolicy.WorkEnd.valueOf(step.text("result").toUpperCase(Locale.ROOT)),
+                    step.text("clean").equals("true"));
+            default -> throw new AssertionError("unknown event " + step.text("event"));
+        };
+    }
+
+    private static String name(Enum<?> constant) {
+        return constant.name().toLowerCase(Locale.ROOT);
+    }
+}
