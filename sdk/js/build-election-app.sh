@@ -14,6 +14,7 @@ ln -sf "$(command -v node)" "$folder/js/node"
 cat >"$folder/election-app" <<'SCRIPT'
 #!/bin/sh
 folder=$(dirname "$0")/js
+[ "${5:-}" != full-heap ] || export NODE_OPTIONS=--max-old-space-size=48
 exec "$folder/node" "$folder/test/election-app.js" "$@"
 SCRIPT
 chmod +x "$folder/election-app"

@@ -14,8 +14,17 @@ export interface ClientOptions {
   certFile?: string;
   /** The key of that certificate. The default is TENURE_KEY, or else the key in `certFile`. */
   keyFile?: string;
-  /** The token of the caller, which comes before `tokenFile`. */
-  bearerToken?: string;
+  /** The CA certificates themselves, in place of `caFile`. */
+  caPem?: string | Uint8Array;
+  /** The certificate itself, in place of `certFile`. It may include the key. */
+  certPem?: string | Uint8Array;
+  /** The key itself, in place of `keyFile`. */
+  keyPem?: string | Uint8Array;
+  /**
+   * The token of the caller, which comes before `tokenFile`. A function is asked again after 5 s, and at once after a
+   * rejection. While it is slow or fails, its last token is used.
+   */
+  bearerToken?: string | (() => string | Promise<string>);
   /** A file with a bearer token, which is read for each request. The default is TENURE_TOKEN_FILE. */
   tokenFile?: string;
   /** Also uses the replicas that the cluster advertises. The default is false. */
@@ -267,6 +276,13 @@ export class Client {
    */
   election(name: string, options?: LeaseOptions | (LeaseOptions & WorkOptions)): Election;
   /**
+   * Starts the heartbeat of a node in the background, and returns without waiting for the cluster. The default name is
+   * that of the host. The heartbeat keeps the process alive until it is stopped.
+   */
+  heartbeat(node?: string, options?: HeartbeatOptions): Heartbeat;
+  /** Selects nodes that send heartbeats, and sends nothing. */
+  nodes(options?: NodesOptions): Nodes;
+  /**
    * Joins the workers that divide the shards 0 to `count` - 1 of a lease, and returns once the cluster has confirmed
    * the place. `count` is at most 131,072. The reason SHARDS_MISMATCH means that the lease is in use with another
    * count, or with none. After the call, the signal has no effect on the group.
@@ -323,8 +339,11 @@ export class Client {
   /** Undoes {@link Client.unref}. */
   ref(): this;
   /**
-   * Ends all waits and watches, closes all groups, and releases all leases. Stop the work under them first. If a
-   * release fails, the call rejects, and the remaining leases run out by themselves.
+   * Ends all waits, watches and heartbeats, closes all groups, and releases all leases. Stop the work under them first.
+   * If a release fails, the call rejects, and the remaining leases run out by themselves.
+   *
+   * The work of an election or of `runOnce` is told to stop, and its lease is released when it has settled. If it needs
+   * longer than its `stopBeforeMs`, or than a third of the duration up to 5 s, the lease is left to expire.
    */
   close(): Promise<void>;
 }
@@ -363,6 +382,7 @@ export interface Lease {
   /**
    * Ends the hold here, and then tells the cluster. A repeat is harmless. After an error the lease runs out. The
    * release goes on for 2 s after the signal is aborted. The call waits for that if the signal was aborted before it.
+   * After a loss, the call waits for at most 1 s, and a failure is only a warning.
    */
   release(options?: Abortable | ReleaseOptions): Promise<void>;
   /** Lets the process end while it holds this lease, which then runs out. It is renewed until then. */
@@ -425,8 +445,168 @@ export interface LeaderState {
   isCurrent: boolean;
 }
 
+/** One term of leadership, as the work of {@link Election.runUntil} sees it. */
+export interface Term {
+  readonly name: string;
+  readonly holder: string;
+  /** The fencing token, which is larger than those of all earlier terms. Send it with every write. */
+  readonly token: number;
+  /**
+   * A signal that is aborted when the work must stop. Each query reads the clock. Its reason is that of the shutdown,
+   * or else a {@link LeaseLostError}, also for YIELDED and UNHEALTHY.
+   */
+  readonly signal: AbortSignal;
+  /** Tells whether this process leads, by the clock. During a shutdown it stays true until the work has settled. */
+  isLeader(): boolean;
+  /** Throws a {@link LeaseLostError} unless this process leads. */
+  check(): void;
+  /** Replaces the data that others see (at most 4 KiB), and keeps the token. */
+  publish(data: string | Uint8Array, options?: Abortable): Promise<void>;
+}
+
+/** The options of {@link Election.runUntil}. An error of a callback is only a warning. */
+export interface RunOptions {
+  /** Is called after each term of this candidate. */
+  onStopped?: () => unknown;
+  /** Is called for each new leader, which may be this candidate. */
+  onNewLeader?: (leader: Leader) => unknown;
+  /**
+   * Lets the candidate lead only while this function neither throws nor returns false. An unhealthy leader steps down,
+   * and an unhealthy standby does not campaign. The signal is aborted at the timeout.
+   */
+  healthCheck?: (signal: AbortSignal) => unknown;
+  /** The time from the end of one check to the start of the next. The default is 1,000. */
+  healthCheckIntervalMs?: number;
+  /** The time after which a check has failed. The default is a third of the duration, and at least 1,000. */
+  healthCheckTimeoutMs?: number;
+  /** The number of failures in a row after which a leader steps down. The default is 1. */
+  healthCheckFailures?: number;
+}
+
+/** A snapshot of a candidate. */
+export interface ElectionStatus {
+  /** "stopping" means that the lease is lost, and its work has not ended yet. */
+  state: 'idle' | 'campaigning' | 'leading' | 'stopping' | 'unhealthy';
+  /** The fencing token, while the candidate leads. */
+  token?: number;
+  /** The time for which it leads if no renewal succeeds. It is 0 unless it leads. */
+  remainingMs: number;
+  /** The number of times that it was elected. */
+  terms: number;
+  /** Why its last attempt to campaign failed. It is cleared when the candidate is queued or elected. */
+  lastError?: Error;
+}
+
+/** The settings of a heartbeat. The defaults are those of the kubelet. */
+export interface HeartbeatOptions {
+  /** The default is "nodes", whatever the namespace of the client is. */
+  namespace?: string;
+  /** The default is the name of the node, so that a restarted process gets its lease back at once. */
+  holder?: string;
+  /** The time after its last heartbeat for which the node counts as alive. The default is 40,000. */
+  durationMs?: number;
+  /** The time between heartbeats. The default is a quarter of the duration, and the maximum a third. */
+  renewEveryMs?: number;
+  /** The time for which a node that is gone stays in the list, if this call creates its lease. The default is 1 h. */
+  retentionMs?: number;
+  /** The data that others see, such as an address, at most 4 KiB. */
+  data?: string | Uint8Array;
+  /** The labels of the node, if this call creates its lease. */
+  labels?: Record<string, string>;
+}
+
+/** The status of a heartbeat. While it is waiting, `holder` is the process that has its name, if that is known. */
+export type HeartbeatStatus =
+  | { state: 'waiting'; holder: string; error?: Error }
+  | { state: 'beating'; token: number }
+  | { state: 'lost'; error: LeaseLostError }
+  | { state: 'stopped'; error?: Error };
+
+/**
+ * Renews the lease of a node, and acquires it again after a loss. If another process takes the name over, it waits
+ * until that process is gone.
+ */
+export interface Heartbeat {
+  readonly name: string;
+  /** Reads the clock, so an expired lease is never shown as beating. */
+  status(): HeartbeatStatus;
+  /** Yields the present status and each new one, until the heartbeat has stopped. Quick changes may come as one. */
+  statuses(options?: Abortable): AsyncGenerator<HeartbeatStatus, void>;
+  /**
+   * Releases the lease, so that others see at once that the node has left. With `keep` the lease expires instead, which
+   * hides a quick restart. Rejects if the release fails, or if wrong settings have stopped the heartbeat.
+   */
+  stop(options?: { keep?: boolean }): Promise<void>;
+}
+
+/** A selection of nodes. Every lease in it counts as a node. */
+export interface NodesOptions {
+  /** The default is "nodes", whatever the namespace of the client is. */
+  namespace?: string;
+  allNamespaces?: boolean;
+  /** A selector in the syntax of Kubernetes: "zone=a,tier in (web,db)". */
+  labelSelector?: string;
+}
+
+/** A node. It is UNKNOWN if its heartbeats have stopped, and LEFT if it has released its lease. */
+export interface Node {
+  name: string;
+  condition: 'READY' | 'UNKNOWN' | 'LEFT';
+  /** The time at which the last heartbeat of an UNKNOWN node expired. */
+  since?: Date;
+  lease: LeaseInfo;
+}
+
+/** All selected nodes, in the order of namespace and name, and whether the watch has contact with a quorum. */
+export interface NodesView {
+  nodes: Node[];
+  revision: number;
+  isCurrent: boolean;
+}
+
+/** A node that has appeared or changed. It is `deleted` if its lease is gone or no longer matches the selector. */
+export interface NodeChange {
+  node: Node;
+  deleted: boolean;
+}
+
+/** The nodes of a selection. Renewals are no changes. The watches outlast any outage, and also yield when it begins. */
+export interface Nodes {
+  /** Returns the nodes as they are now. */
+  list(options?: Abortable): Promise<NodesView>;
+  /** Yields the present view, and a new one after each change. */
+  watch(options?: Abortable): AsyncGenerator<NodesView, void>;
+  /** Yields all nodes, and then only those that change. Among many nodes this is much cheaper than `watch`. */
+  changes(options?: Abortable): AsyncGenerator<{ changes: NodeChange[]; revision: number; isCurrent: boolean }, void>;
+}
+
 /** One candidate in an election. The holder of the lease of the same name is the elected leader. */
 export interface Election {
+  /** The name of this candidate. */
+  readonly holder: string;
+  /**
+   * Campaigns until `shutdown` is aborted, and calls `work` in each term of this candidate. By default the lease lasts
+   * 15 s and is renewed every 2 s, and the work has 5 s to stop.
+   *
+   * The work must settle once the signal of its term is aborted. The lease is released only after that. If the work
+   * rejects with anything but that abort, the lease is left to expire.
+   *
+   * The call is fulfilled after a shutdown, when the client is closed, and if the work returns without being cancelled.
+   * It rejects with an error of the work, unless the work had to step down for the next leader. It rejects with a
+   * {@link StillRunningError} if cancelled work does not stop, and then the process must end.
+   */
+  runUntil(shutdown: AbortSignal, work: (term: Term) => unknown, options?: RunOptions): Promise<void>;
+  /** Asks the cluster for the present leader. Null means that nobody leads. */
+  leader(options?: Abortable): Promise<Leader | null>;
+  /** Tells whether this candidate leads. It reads the clock, and sends nothing. */
+  isLeader(): boolean;
+  /** Returns the state of this candidate, for metrics and status pages. It reads the clock, and sends nothing. */
+  status(): ElectionStatus;
+  /**
+   * Throws a {@link StuckLeaderError} if work has outlived its lease by more than the tolerance, which is 0 by default.
+   * Use it for a liveness probe: a standby passes it, and so does a candidate that cannot reach the cluster.
+   */
+  checkHealth(toleranceMs?: number): void;
   /** Waits until this candidate leads, also while no replica answers. Releasing the lease resigns. */
   campaign(options?: Abortable): Promise<Lease>;
   /**
@@ -477,6 +657,18 @@ export class LeaseLostError extends Error {
   readonly reason: string;
   /** The error that the work of {@link Client.runOnce} or {@link Election.run} threw after the loss, if any. */
   readonly errors?: readonly unknown[];
+}
+
+/** The work of {@link Election.runUntil} was cancelled and has not stopped. Its lease expires: end the process. */
+export class StillRunningError extends Error {
+  private constructor();
+}
+
+/** The work of a leader has outlived its lease. Restart the process. */
+export class StuckLeaderError extends Error {
+  private constructor();
+  readonly token: number;
+  readonly overdueMs: number;
 }
 
 /** Returns a valid lease name for any text or bytes. Different bytes get different names, the same in all SDKs. */

@@ -41,8 +41,9 @@ export function planOf(options) {
  * Returns a lease that is being renewed, or null if its due time is done. `target` has the lease, the signal and the
  * parts of the client.
  */
-export async function acquire(target, { terms, body, onQueued, claimFirst }) {
+export async function acquire(target, { terms, body, onQueued, onQueuedBehind, claimFirst }) {
   target.claimFirst = claimFirst;
+  target.onQueuedBehind = onQueuedBehind;
   if (target.wait) body = { ...body, waitFor: seconds(MAX_WAIT_MS) };
   const deadline = target.wait ? Infinity : target.transport.deadline();
   let hold = await request(target, { ...body, requestId: numberedId() }, terms, onQueued);
@@ -81,6 +82,7 @@ async function request(target, body, terms, onQueued) {
       if (!answer.queued) break;
       if (answer.queued.position !== position) onQueued?.(answer.queued.position);
       position = answer.queued.position;
+      target.onQueuedBehind?.(answer.queued.lease?.holder ?? '');
     }
     if (answer.denied && !wait) throw new LeaseHeldError(leaseInfo(answer.denied.lease));
     if (answer.ended?.reason === 'ALREADY_DONE') return null;

@@ -1,13 +1,16 @@
 import { setMaxListeners } from 'node:events';
 import { Abandoned } from './abandoned.js';
 import { acquire, planOf } from './acquire.js';
+import { awaitCallback, hasCallback } from './callbacks.js';
 import { now } from './clock.js';
 import { configure } from './config.js';
 import { Contact, statesOf } from './contact.js';
 import { Election } from './election.js';
 import { misuse, ofNewCall } from './errors.js';
 import { ShardGroup } from './group.js';
+import { Heartbeat } from './heartbeat.js';
 import { Keeper } from './keeper.js';
+import { Nodes } from './nodes.js';
 import { completeFirst, perform } from './once.js';
 import {
   CLIENT, checkCount, checkOptions, dueTimeOf, LEASE, LIST, ONCE, REQUEST, WATCH, WORKER, YIELD,
@@ -60,7 +63,20 @@ export class Client {
   }
 
   election(name, options = {}) {
-    return new Election(this, checked(name), options, (selection, contact) => this.#states(selection, contact));
+    return new Election(this, checked(name), options, {
+      closed: this.#closed.signal,
+      watchStates: (selection, contact) => this.#states(selection, contact),
+      acquire: (plan, signal) => this.#acquirePlan(undefined, name, plan, signal),
+    });
+  }
+
+  heartbeat(node = '', options = undefined) {
+    return new Heartbeat(node, options, (...request) => this.#acquirePlan(...request), this.#closed.signal);
+  }
+
+  nodes(options) {
+    const watch = (selection, contact) => (contact ? this.#states(selection, contact) : this.#watch(selection));
+    return new Nodes(options, watch);
   }
 
   async shardGroup(name, count, given = {}) {
@@ -140,13 +156,14 @@ export class Client {
     const path = () => {
       events = [];
       sendInitial &&= !afterRevision;
-      return this.#queryPath('watch', { name, labelSelector, allNamespaces, subleasesOf, afterRevision, sendInitial });
+      const query = { name, labelSelector, allNamespaces, subleasesOf, afterRevision, sendInitial };
+      return this.#queryPath('watch', query, options.namespace);
     };
     const call = { path, signal, maxSilenceMs: MAX_WATCH_SILENCE_MS, onFailure: () => contact?.failed(now()) };
     if (contact) call.deadline = call.retryUntil = Infinity;
     try {
       for await (const message of this.#transport.run(call)) {
-        events.push(...(message.events ?? []).map(leaseEvent));
+        events.push(...(message.events ?? []).map(options.eventOf ?? leaseEvent));
         // The initial state has no bookmark until it is complete, and a watch cannot resume in the middle of it.
         if (!message.bookmark) continue;
         const isBehind = Number(message.bookmark) <= afterRevision && afterRevision < Number(message.header.revision);
@@ -202,10 +219,15 @@ export class Client {
     this.#closed.abort(misuse('the client is closed'));
     const closings = [...this.#groups].map((group) => this.#track(group.close()));
     while (this.#tasks.size > 0) await Promise.allSettled(this.#tasks);
+    const leases = this.#keeper.endAll();
+    const idle = leases.filter((lease) => !hasCallback(lease));
+    // The call that runs a callback releases its lease afterwards.
+    for (const lease of leases.filter(hasCallback)) this.#track(awaitCallback(lease));
     try {
-      for (const lease of this.#keeper.endAll()) await lease.release();
+      for (const lease of idle) await lease.release();
       await Promise.all(closings);
     } finally {
+      while (this.#tasks.size > 0) await Promise.allSettled(this.#tasks);
       this.#transport.close();
     }
   }
@@ -215,6 +237,13 @@ export class Client {
     const request = this.#prepare(name, options, given, wait);
     const { signal, unlink } = link(options.signal, this.#closed.signal);
     return this.#track(request.acquire(signal).finally(unlink));
+  }
+
+  /** Waits for a lease. Without a namespace, it is in that of the client. */
+  #acquirePlan(namespace, name, plan, outer) {
+    const { signal, unlink } = link(outer, this.#closed.signal);
+    const target = { ...this.#targetOf(name, {}), path: this.#path(name, namespace), wait: true, signal };
+    return this.#track(acquire(target, plan).finally(unlink));
   }
 
   async #acquireAll(list, options, wait) {
@@ -249,13 +278,17 @@ export class Client {
     return task;
   }
 
-  #path(name) {
-    return `${this.#prefix}/leases/${encodeURIComponent(checked(name))}`;
+  #prefixOf(namespace) {
+    return namespace ? `/v1/namespaces/${encodeURIComponent(namespace)}` : this.#prefix;
   }
 
-  #queryPath(route, fields) {
+  #path(name, namespace) {
+    return `${this.#prefixOf(namespace)}/leases/${encodeURIComponent(checked(name))}`;
+  }
+
+  #queryPath(route, fields, namespace) {
     const query = new URLSearchParams(Object.entries(fields).filter(([, value]) => value));
-    return `${fields.allNamespaces ? '/v1' : this.#prefix}/${route}?${query}`;
+    return `${fields.allNamespaces ? '/v1' : this.#prefixOf(namespace)}/${route}?${query}`;
   }
 }
 

@@ -1,5 +1,6 @@
 import { Certificates, tokenSource } from './credentials.js';
 import { misuse } from './errors.js';
+import { TokenFunction } from './token-function.js';
 import { warn } from './warnings.js';
 
 const DEV_URLS = 'http://127.0.0.1:7403,http://127.0.0.1:7413,http://127.0.0.1:7423';
@@ -8,19 +9,27 @@ const DEV_URLS = 'http://127.0.0.1:7403,http://127.0.0.1:7413,http://127.0.0.1:7
 export function configure({
   urls = [],
   timeoutMs = 10_000,
-  caFile = process.env.TENURE_CA,
-  certFile = process.env.TENURE_CERT,
-  keyFile = process.env.TENURE_KEY,
+  caPem,
+  certPem,
+  keyPem,
+  caFile = caPem ? undefined : process.env.TENURE_CA,
+  certFile = certPem ? undefined : process.env.TENURE_CERT,
+  keyFile = certPem || keyPem ? undefined : process.env.TENURE_KEY,
   tokenFile = process.env.TENURE_TOKEN_FILE,
   bearerToken,
   discovery,
 }) {
   if (!(timeoutMs > 0)) throw misuse('timeoutMs must be positive');
-  if (keyFile && !certFile) throw misuse('keyFile needs certFile, which names its certificate');
-  urls = checkedUrls(String(urls) || urlsOfEnvironment(), caFile || certFile || tokenFile || bearerToken);
+  const hasCert = certFile || certPem;
+  if (keyFile && !hasCert) throw misuse('keyFile needs certFile, which names its certificate');
+  if (keyPem && !hasCert) throw misuse('keyPem needs certPem, which is its certificate');
+  const hasTls = caFile || caPem || hasCert;
+  urls = checkedUrls(String(urls) || urlsOfEnvironment(), hasTls || tokenFile || bearerToken);
   try {
-    const certificates = caFile || certFile ? new Certificates({ caFile, certFile, keyFile }) : undefined;
-    return { urls, timeoutMs, token: tokenSource(bearerToken, tokenFile), certificates, discovery };
+    const certificates = hasTls ? new Certificates({ caFile, certFile, keyFile, caPem, certPem, keyPem }) : undefined;
+    const tokenFunction = typeof bearerToken === 'function' ? new TokenFunction(bearerToken) : undefined;
+    const token = tokenFunction ? (waitMs) => tokenFunction.get(waitMs) : tokenSource(bearerToken, tokenFile);
+    return { urls, timeoutMs, token, tokenFunction, certificates, discovery };
   } catch (error) {
     throw misuse(error.message, error);
   }

@@ -8,6 +8,21 @@ import { warn } from './warnings.js';
 const REPLACEMENT_TIME_MS = 5000;
 
 /** @typedef {string | URL | undefined} Path */
+/** @typedef {string | Uint8Array | undefined} Pem */
+/** @typedef {Pick<NamedFile, 'name' | 'version' | 'read'>} Source */
+
+/**
+ * Returns the file or the content that one of the options `NAMEFile` and `NAMEPem` gives.
+ * @param {string} name
+ * @param {Path} file
+ * @param {Pem} pem
+ * @returns {Source | undefined}
+ */
+function sourceOf(name, file, pem) {
+  if (file && pem) throw new Error(`${name}File and ${name}Pem exclude each other: leave one out`);
+  if (file) return new NamedFile(`${name}File`, file);
+  return pem ? { name: `${name}Pem`, version: () => '', read: () => Buffer.from(pem) } : undefined;
+}
 
 /** The context for new connections, which is made anew when one of its files has changed. */
 export class Certificates {
@@ -21,12 +36,12 @@ export class Certificates {
 
   /**
    * Throws if the files cannot be used.
-   * @param {{ caFile: Path, certFile: Path, keyFile: Path }} files
+   * @param {{ caFile: Path, certFile: Path, keyFile: Path, caPem?: Pem, certPem?: Pem, keyPem?: Pem }} files
    */
-  constructor({ caFile, certFile, keyFile }) {
-    this.#ca = caFile ? new NamedFile('caFile', caFile) : undefined;
-    this.#cert = certFile ? new NamedFile('certFile', certFile) : undefined;
-    this.#key = keyFile ? new NamedFile('keyFile', keyFile) : undefined;
+  constructor({ caFile, certFile, keyFile, caPem, certPem, keyPem }) {
+    this.#ca = sourceOf('ca', caFile, caPem);
+    this.#cert = sourceOf('cert', certFile, certPem);
+    this.#key = sourceOf('key', keyFile, keyPem);
     this.#versions = this.#presentVersions();
     this.#context = this.#load();
   }
@@ -71,7 +86,7 @@ export class Certificates {
 
 /**
  * Returns the certificates of a file in PEM or DER, as PEM.
- * @param {NamedFile} file
+ * @param {Source} file
  * @param {Uint8Array} bytes
  * @returns {string}
  */
@@ -87,13 +102,13 @@ function certificatesIn(file, bytes) {
 }
 
 /**
- * @param {NamedFile} file
+ * @param {Source} file
  * @param {Uint8Array} bytes
  * @returns {{ export: (options: object) => string }}
  */
 function keyIn(file, bytes) {
   const block = pemBlocks(decode(bytes)).find(({ label }) => label.endsWith('PRIVATE KEY'));
-  if (!block) throw new Error(`${file.name} has no private key in PEM: set keyFile to the file that has it`);
+  if (!block) throw new Error(`${file.name} has no private key in PEM: set keyFile to the file that has it, or keyPem`);
   if (block.label.startsWith('ENCRYPTED') || block.pem.includes('Proc-Type:')) {
     throw new Error(`the key in ${file.name} is encrypted: save it without a password, with "openssl pkey"`);
   }
@@ -136,7 +151,7 @@ export function tokenSource(bearerToken, tokenFile) {
  * @param {string} text
  * @returns {string}
  */
-function checkedToken(source, text) {
+export function checkedToken(source, text) {
   const token = text.trim();
   const wrong = /[^ -~]/u.exec(token);
   if (!wrong) return token;

@@ -1,15 +1,16 @@
 import { isDeepStrictEqual } from 'node:util';
-import { uniqueHolder } from './acquire.js';
+import { planOf, uniqueHolder } from './acquire.js';
+import { beginCallback } from './callbacks.js';
+import { Candidate, CREDENTIAL_WAIT_MS } from './candidate.js';
 import { now } from './clock.js';
 import { Contact } from './contact.js';
-import { isTemporary, misuse } from './errors.js';
+import { misuse } from './errors.js';
 import { Lease, resign } from './lease.js';
-import { ABORTABLE, checkOptions, ELECTION } from './options.js';
+import { ABORTABLE, checkOptions, ELECTION, isSignal, RUN_UNTIL } from './options.js';
 import { noteException } from './result.js';
-import { checkedBy, link, sleep } from './signals.js';
+import { runUntil } from './run-until.js';
+import { checkedBy, link } from './signals.js';
 import { checkWork, throwIfLost } from './work.js';
-
-const CAMPAIGN_RETRY_DELAY_MS = 500;
 
 export class Election {
   #client;
@@ -19,8 +20,11 @@ export class Election {
   #given;
   #releaseOnError;
   #watchStates;
+  /** The parts of the client that are not public. */
+  #internals;
+  #candidate;
 
-  constructor(client, name, given, watchStates) {
+  constructor(client, name, given, internals) {
     const { holder = uniqueHolder(), labels, releaseOnError, ...options } = checkOptions('election', given, ELECTION);
     if (options.reclaim) throw misuse('an election cannot reclaim, as two candidates would lead: leave reclaim out');
     if (options.limit || options.weight || options.shared) {
@@ -29,7 +33,9 @@ export class Election {
     this.#given = given;
     this.#releaseOnError = releaseOnError ?? true;
     this.#client = client;
-    this.#watchStates = watchStates;
+    this.#watchStates = internals.watchStates;
+    this.#internals = internals;
+    this.#candidate = new Candidate(name);
     this.#name = name;
     this.#options = { ...options, holder, labels: { 'tenure.dev/kind': 'election', ...labels } };
   }
@@ -38,16 +44,58 @@ export class Election {
     return checkOptions(call, options, ABORTABLE, this.#given).signal ?? this.#options.signal;
   }
 
+  get holder() {
+    return this.#options.holder;
+  }
+
+  async runUntil(shutdown, work, given = {}) {
+    if (!isSignal(shutdown) || typeof work !== 'function') {
+      throw misuse('runUntil takes an AbortSignal for the shutdown, and then the work, which must be a function');
+    }
+    checkWork(work);
+    const options = checkOptions('runUntil', given, RUN_UNTIL);
+    const durationMs = this.#options.durationMs ?? 15_000;
+    const plan = planOf({ ...this.#options, stopBeforeMs: this.#options.stopBeforeMs ?? durationMs / 3 });
+    plan.terms.renewEvery = Math.min(plan.terms.renewEvery, (durationMs * 2) / 15);
+    const parts = {
+      name: this.#name,
+      durationMs,
+      candidate: this.#candidate,
+      closed: this.#internals.closed,
+      acquire: (signal, onQueuedBehind) => this.#internals.acquire({ ...plan, onQueuedBehind }, signal),
+      observe: (signal) => this.observeStates({ signal }),
+    };
+    await runUntil(parts, shutdown, work, options);
+  }
+
+  async leader(options) {
+    const lease = await this.#client.get(this.#name, { signal: this.#signalOf('leader', options) });
+    return lease && leaderAfter({ lease });
+  }
+
+  isLeader() {
+    return this.status().state === 'leading';
+  }
+
+  status() {
+    return this.#candidate.status();
+  }
+
+  checkHealth(toleranceMs = 0) {
+    if (!(typeof toleranceMs === 'number' && toleranceMs >= 0)) throw misuse('toleranceMs must be a number from 0');
+    this.#candidate.checkHealth(toleranceMs);
+  }
+
   async campaign(options) {
     const signal = this.#signalOf('campaign', options);
-    for (;;) {
-      try {
-        return await this.#client.acquire(this.#name, { ...this.#options, signal });
-      } catch (error) {
-        if (!isTemporary(error)) throw error;
-      }
-      await sleep(CAMPAIGN_RETRY_DELAY_MS, signal);
-    }
+    const acquire = (onAccepted) => {
+      const onQueued = (position) => {
+        onAccepted();
+        this.#options.onQueued?.(position);
+      };
+      return this.#client.acquire(this.#name, { ...this.#options, onQueued, signal });
+    };
+    return this.#candidate.campaign(acquire, signal, CREDENTIAL_WAIT_MS);
   }
 
   async run(work, options = {}) {
@@ -55,6 +103,7 @@ export class Election {
     checkWork(work);
     const lease = await this.campaign({ signal: outer });
     const { signal, unlink } = link(outer, lease.signal, lease.yieldSignal);
+    const endCallback = beginCallback(lease);
     let mustExpire = false;
     try {
       signal.throwIfAborted();
@@ -70,8 +119,9 @@ export class Election {
       noteException(lease, error, signal);
       throw error;
     } finally {
-      if (mustExpire) Lease.leaveToExpire(lease);
-      else await resign(lease);
+      const ending = mustExpire ? Lease.leaveToExpire(lease) : resign(lease);
+      endCallback();
+      await ending;
       unlink();
     }
   }

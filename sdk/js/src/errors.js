@@ -35,8 +35,27 @@ export class LeaseLostError extends Error {
   name = 'LeaseLostError';
 
   constructor(reason, cause) {
-    super(`${reason === 'YIELDED' ? 'the holder must step down' : 'the hold is over'}: ${reason}`, cause && { cause });
+    const isAsked = reason === 'YIELDED' || reason === 'UNHEALTHY';
+    super(`${isAsked ? 'the holder must step down' : 'the hold is over'}: ${reason}`, cause && { cause });
     this.reason = reason;
+  }
+}
+
+export class StillRunningError extends Error {
+  name = 'StillRunningError';
+
+  constructor(election) {
+    super(`the work of the leader of ${JSON.stringify(election)} did not stop when told to: end this process`);
+  }
+}
+
+export class StuckLeaderError extends Error {
+  name = 'StuckLeaderError';
+
+  constructor(token, overdueMs) {
+    const ended = `the lease with token ${token} ended ${Math.round(overdueMs)} ms ago`;
+    super(`${ended}, but its work is still running: restart this process`);
+    Object.assign(this, { token, overdueMs });
   }
 }
 

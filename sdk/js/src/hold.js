@@ -8,6 +8,8 @@ const CLAIM_TIME_MS = 2000;
 const CLAIM_DELAY_MS = 50;
 /** The time that lets three replicas be asked within CLAIM_TIME_MS. */
 const MAX_CLAIM_TIMEOUT_MS = 600;
+/** The ends that the program causes itself. Any other is a loss. */
+const OWN_ENDS = ['RELEASED', 'KEPT', 'WORK_FAILED', 'STILL_RUNNING'];
 
 /** Returns the part of a duration that a holder may count on, although clocks run at different rates. */
 export const safeDuration = (duration) => duration - duration / 500 - 1;
@@ -45,6 +47,10 @@ export class Hold {
   number;
   /** True if the grant has shown failures in a row. */
   followsFailure = false;
+  /** True once the program has released the lease, or its callback has settled. */
+  hasWorkEnded = false;
+  /** True if no release may be sent, because the work has outlasted the `close` of its client. */
+  mustExpire = false;
 
   constructor(token, terms, sent, duration) {
     this.token = token;
@@ -52,6 +58,11 @@ export class Hold {
     this.deadline = sent + safeDuration(duration);
     /** The time of the next renewal, or Infinity while one is unanswered. */
     this.due = sent + terms.renewEvery;
+  }
+
+  /** True if the hold has ended, and the program has not caused that. */
+  get isLost() {
+    return this.signal.aborted && !OWN_ENDS.includes(this.signal.reason.reason);
   }
 
   /** Returns the time for which the holder may go on, and ends the hold if there is none. */

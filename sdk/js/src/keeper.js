@@ -1,6 +1,7 @@
 import { MAX_SLEEP_MS, now } from './clock.js';
 import { replicaError } from './errors.js';
 import { Renewal } from './renewal.js';
+import { described, quoted, warn } from './warnings.js';
 
 /** The time by which a renewal may be early, to share a message with others. */
 const BATCH_WINDOW_MS = 100;
@@ -26,6 +27,11 @@ export function renewCall(items, options) {
   return { path: () => '/v1/renew', body: { items }, check, mayTakeReserved: true, ...options };
 }
 
+function warnOfLoss({ name, token }, { signal: { reason: loss } }) {
+  const cause = loss.cause ? `, after ${described(loss.cause)}` : '';
+  warn(`the lease ${quoted(name)} with token ${token} is lost: ${loss.reason}${cause}`);
+}
+
 /** Renews the holds of a client, and ends those that run out. Its timer never waits for the network. */
 export class Keeper {
   #transport;
@@ -45,6 +51,8 @@ export class Keeper {
     this.#leases.set(hold, lease);
     if (!hold.signal.aborted) pool.holds++;
     hold.signal.addEventListener('abort', () => pool.holds--);
+    // A hold that is over from the start was never the program's.
+    if (hold.remaining(now()) > 0) hold.signal.addEventListener('abort', () => hold.isLost && warnOfLoss(lease, hold));
     this.#wakeBy(Math.min(hold.due, now() + MAX_SLEEP_MS));
     this.setReferenced(true, hold);
   }
@@ -81,7 +89,15 @@ export class Keeper {
   #tick() {
     const at = now();
     this.#wakeAt = Infinity;
-    for (const batch of batches([...this.#leases.keys()], at)) this.#renew(batch);
+    // The next tick is planned first, so that no error below can end the renewals and the signals for good.
+    if (this.#leases.size > 0) this.#wakeBy(at + MAX_SLEEP_MS);
+    for (const batch of batches([...this.#leases.keys()], at)) {
+      try {
+        this.#renew(batch);
+      } catch (error) {
+        for (const hold of batch) Object.assign(hold, { due: at + MAX_SLEEP_MS, failure: error });
+      }
+    }
     for (const hold of this.#leases.keys()) {
       const left = hold.remaining(at);
       if (left > 0) this.#wakeBy(Math.min(hold.due, at + left, at + MAX_SLEEP_MS));

@@ -6,6 +6,7 @@ import { ABORTABLE, checkOptions, dueTimeOf, RELEASE } from './options.js';
 import { checkResult, report, results, SUCCESS } from './result.js';
 import { checkedBy, delayed, link, unlessAborted } from './signals.js';
 import { first } from './transport.js';
+import { described, quoted, warn } from './warnings.js';
 import { base64 } from './wire.js';
 
 /** The time for which a release goes on after its signal was aborted. */
@@ -19,6 +20,9 @@ const isRefusal = (error) => ['misuse', 'refused'].includes(error?.kind);
 
 /** Releases a lease after its work. If no replica confirms that, it is repeated in the background. */
 export async function resign(lease) {
+  const hold = Lease.holdOf(lease);
+  hold.hasWorkEnded = true;
+  if (hold.mustExpire) return;
   const signal = lease.signal.aborted ? AbortSignal.timeout(LOST_RELEASE_TIMEOUT_MS) : undefined;
   await Lease.releaseUntil(lease, signal).catch((error) => Lease.abandonAfter(lease, error));
 }
@@ -41,6 +45,7 @@ export class Lease {
   /** The function that sends a release. Those of shards wait for their turn. */
   #inTurn;
   #isCompleted = false;
+  #releases = 0;
   /** The run that follows, in the form of the API. */
   #next;
 
@@ -65,6 +70,10 @@ export class Lease {
     });
     this.lost = once(hold.signal, 'abort').then(() => hold.signal.reason);
     Object.freeze(this);
+  }
+
+  static holdOf(lease) {
+    return lease.#hold;
   }
 
   get signal() {
@@ -170,7 +179,16 @@ export class Lease {
     const call = this.#releaseCall(grace.signal);
     if (signal?.aborted) call.attemptTimeoutMs = HURRIED_ATTEMPT_TIMEOUT_MS;
     const released = this.#track(this.#inTurn(() => this.#sendRelease(call, successor)).finally(grace.unlink));
-    await (signal?.aborted ? released : unlessAborted(released, signal));
+    if (this.#hold.isLost) await this.#afterLoss(released);
+    else await (signal?.aborted ? released : unlessAborted(released, signal));
+  }
+
+  /** Waits briefly for a release, whose error would replace the loss in the `finally` block of a program. */
+  async #afterLoss(released) {
+    const logged = released.catch((error) => {
+      warn(`the release of the lost lease ${quoted(this.name)} has failed: ${described(error)}`);
+    });
+    await unlessAborted(logged, AbortSignal.timeout(LOST_RELEASE_TIMEOUT_MS)).catch(() => {});
   }
 
   /** Releases a lease that is no shard, and stops as soon as the signal is aborted. */
@@ -181,6 +199,7 @@ export class Lease {
 
   /** Ends the hold here and tells nobody, so that parts of failed work have until its deadline to stop. */
   static leaveToExpire(lease) {
+    lease.#hold.hasWorkEnded = true;
     if (lease.remainingMs() > 0) lease.#hold.end('WORK_FAILED');
   }
 
@@ -192,6 +211,7 @@ export class Lease {
   }
 
   #end() {
+    this.#hold.hasWorkEnded = true;
     if (this.remainingMs() > 0) this.#hold.end('RELEASED');
   }
 
@@ -199,10 +219,19 @@ export class Lease {
     return { path: () => `${this.#path}/release`, body: { token: this.token }, signal, isRelease: true };
   }
 
+  /** Sends a release, and warns if only its response shows that the lease was lost. */
+  async #sendOnce(call) {
+    this.#releases++;
+    const { outcome } = await first(this.#transport.run(call));
+    // Another call, or an attempt in doubt, may have released it.
+    if (outcome === 'RELEASED' || this.#releases > 1 || call.inDoubt || this.#hold.isLost) return;
+    const lease = `the lease ${quoted(this.name)} with token ${this.token}`;
+    warn(`${lease} had ended before its release, so it was probably lost`);
+  }
+
   async #sendRelease(call, successor) {
     const result = results.get(this);
-    const send = (body) =>
-      report({ result }, (fields) => first(this.#transport.run({ ...call, body: { ...body, ...fields } })));
+    const send = (body) => report({ result }, (fields) => this.#sendOnce({ ...call, body: { ...body, ...fields } }));
     try {
       await send(successor ? { ...call.body, successor } : call.body);
     } catch (error) {

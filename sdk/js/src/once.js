@@ -1,4 +1,5 @@
 // Runs a job once for each due time.
+import { beginCallback } from './callbacks.js';
 import { Lease, resign } from './lease.js';
 import { noteException } from './result.js';
 import { checkedBy, link } from './signals.js';
@@ -30,6 +31,7 @@ export async function completeFirst(run, signal) {
  */
 export async function perform(run, work, { signal: outer, atMostOnce, releaseOnError }) {
   const { signal, unlink } = link(outer, run.signal, run.yieldSignal);
+  const endCallback = beginCallback(run);
   let hasReturned = false;
   try {
     // The completion of `atMostOnce` may have outlasted the hold.
@@ -46,8 +48,9 @@ export async function perform(run, work, { signal: outer, atMostOnce, releaseOnE
     throw error;
   } finally {
     // After a failure, the end of the hold aborts the signal, for parts of the work that still run.
-    if (releaseOnError === false && !hasReturned) Lease.leaveToExpire(run);
-    else await resign(run);
+    const ending = releaseOnError === false && !hasReturned ? Lease.leaveToExpire(run) : resign(run);
+    endCallback();
+    await ending;
     unlink();
   }
 }

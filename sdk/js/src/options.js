@@ -60,9 +60,18 @@ const whole = (least, most) => (value, name) => {
 };
 
 /** @param {unknown} value */
-const isSignal = (value) => typeof Object(value).throwIfAborted === 'function';
+export const isSignal = (value) => typeof Object(value).throwIfAborted === 'function';
 const flag = mustBe('true or false', (value) => typeof value === 'boolean');
 const text = mustBe('a string', (value) => typeof value === 'string');
+const callback = mustBe('a function', (value) => typeof value === 'function');
+const pem = mustBe('a string or a Buffer in PEM', (value) => typeof value === 'string' || types.isUint8Array(value));
+
+/** @type {Check} */
+function interval(value, name) {
+  const number = Number(milliseconds(value, name));
+  if (number > 0 && number <= MAX_DELAY_MS) return number;
+  throw misuse(`the duration ${name} must be above 0, and at most 24 hours`);
+}
 
 /** @type {Checks} */
 export const ABORTABLE = { signal: mustBe('an AbortSignal, such as AbortSignal.timeout(60_000)', isSignal) };
@@ -74,7 +83,10 @@ export const CLIENT = {
   caFile: unchecked,
   certFile: unchecked,
   keyFile: unchecked,
-  bearerToken: mustBe('a string', (value) => !value || typeof value === 'string'),
+  caPem: pem,
+  certPem: pem,
+  keyPem: pem,
+  bearerToken: mustBe('a string or a function', (value) => !value || ['string', 'function'].includes(typeof value)),
   tokenFile: unchecked,
   discovery: flag,
 };
@@ -91,7 +103,7 @@ const TERMS = {
 /** @type {Checks} */
 const QUEUE = {
   claimFirst: flag,
-  onQueued: mustBe('a function', (value) => typeof value === 'function'),
+  onQueued: callback,
   priority: whole(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER),
   preemptAfterMs: delay,
 };
@@ -107,6 +119,29 @@ export const ONCE = { ...TERMS, ...QUEUE, atMostOnce: flag, releaseOnError: flag
 export const LEASE = { ...HOLD, ...ABORTABLE };
 /** @type {Checks} */
 export const ELECTION = { ...LEASE, releaseOnError: flag };
+/** @type {Checks} */
+export const RUN_UNTIL = {
+  onStopped: callback,
+  onNewLeader: callback,
+  healthCheck: callback,
+  healthCheckIntervalMs: interval,
+  healthCheckTimeoutMs: interval,
+  healthCheckFailures: whole(1, Number.MAX_SAFE_INTEGER),
+};
+/** @type {Checks} */
+export const HEARTBEAT = {
+  namespace: text,
+  holder: text,
+  durationMs: milliseconds,
+  renewEveryMs: milliseconds,
+  retentionMs: milliseconds,
+  data: unchecked,
+  labels: unchecked,
+};
+/** @type {Checks} */
+export const STOP_HEARTBEAT = { keep: flag };
+/** @type {Checks} */
+export const NODES = { namespace: text, allNamespaces: flag, labelSelector: text };
 /** @type {Checks} One of several leases has no signal of its own. */
 export const REQUEST = { name: unchecked, ...HOLD };
 /** @type {Checks} */

@@ -7,7 +7,7 @@ import { lookForHome } from './home.js';
 import { Order } from './order.js';
 import { ATTEMPT_TIMEOUT_MS, Latency, Pace, releaseHedges, SHORT_TIMEOUT_MS } from './pacing.js';
 import { Pool } from './pool.js';
-import { sleep } from './signals.js';
+import { sleep, unlessAborted } from './signals.js';
 import { Outage, warn } from './warnings.js';
 import { seconds } from './wire.js';
 
@@ -225,7 +225,10 @@ export class Transport {
       (response ?? request).destroy(new Error(`${silent} did not answer in time`));
     };
     try {
-      request = this.#send(route, call, timeoutMs);
+      let token = this.#config.token(timeoutMs);
+      if (typeof token !== 'string') token = await unlessAborted(token, call.signal);
+      call.signal?.throwIfAborted();
+      request = this.#send(route, call, timeoutMs, token);
       request.on('socket', (socket) => {
         if (call.isBackground) socket.unref();
         if (!socket.connecting) [connected, route.address] = [true, socket.remoteAddress];
@@ -257,6 +260,7 @@ export class Transport {
       const error = cause instanceof TenureError
         ? new TenureError(cause.kind, message, cause)
         : new TenureError(kind, message, { cause });
+      if (error.status === 'UNAUTHENTICATED') this.#config.tokenFunction?.rejected();
       if (error.reason) route.onAnswer?.(error);
       if (route.isDetached) throw error;
       if (fault) {
@@ -321,10 +325,9 @@ export class Transport {
     this.#discovery?.hurry();
   }
 
-  #send(route, call, timeoutMs) {
+  #send(route, call, timeoutMs, token) {
     const headers = { 'Content-Type': 'application/json', 'Tenure-Timeout': seconds(timeoutMs) };
     headers['User-Agent'] = USER_AGENT;
-    const token = this.#config.token();
     if (token) headers.Authorization = `Bearer ${token}`;
     const { endpoint, isFresh } = route;
     route.connection = isFresh ? endpoint.newConnection() : this.pool.take(endpoint, call.mayTakeReserved);

@@ -1,4 +1,5 @@
 // Tells a program of trouble that no call reports in time, because the client goes on trying.
+import { inspect } from 'node:util';
 import { now } from './clock.js';
 
 /** The time for which all replicas must fail before that is told. An election of a raft leader takes less. */
@@ -10,6 +11,19 @@ const REPEAT_INTERVAL_MS = 60_000;
 export function warn(message) {
   process.emitWarning(message, 'TenureWarning');
 }
+
+/**
+ * Returns a user's text in a form that cannot forge a line of a log.
+ * @param {string} text
+ */
+export const quoted = (text) => JSON.stringify(text);
+
+/**
+ * Describes anything that a program may throw, on one line.
+ * @param {unknown} thrown
+ */
+export const described = (thrown) =>
+  quoted(thrown instanceof Error ? `${thrown.name}: ${thrown.message}` : inspect(thrown));
 
 /** The time for which no replica has served a client. */
 export class Outage {

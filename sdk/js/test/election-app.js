@@ -1,11 +1,13 @@
 // The application of the election matrix. sdk-tests/README.md describes its arguments and its log.
+import { existsSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 import { Client, LeaseLostError } from '../index.js';
 
 const STEP_MS = Number(process.env.ELECTION_STEP_MS ?? 10);
 
-if (process.argv.length < 7) throw new Error('usage: election-app URLS NAME HOLDER DURATION_MS FAULT [released]');
-const [urls, name, holder, duration, fault, released] = process.argv.slice(2);
+if (process.argv.length < 7) throw new Error('usage: election-app URLS NAME HOLDER DURATION_MS FAULT [older|released]');
+const [urls, name, holder, duration, fault, calls] = process.argv.slice(2);
+const released = calls === 'released';
 const durationMs = Number(duration);
 /** @type {Promise<void> | undefined} */
 let background;
@@ -24,37 +26,48 @@ function passes(check) {
 const isOpen = (signal) => !signal.aborted || !signal.reason || passes(() => signal.throwIfAborted());
 
 /** @param {number} token */
-async function uninterruptibleStep(token) {
-  for (const end = Date.now() + durationMs / 4; Date.now() < end; await setTimeout(STEP_MS)) {
+async function uninterruptibleStep(token, lengthMs = durationMs / 4) {
+  for (const end = Date.now() + lengthMs; Date.now() < end; await setTimeout(STEP_MS)) {
     console.log(`working ${Date.now() * 1000} ${token}`);
   }
 }
 
+/** Works without a check until it is notified, and after a second fills the heap, which ends the process. */
+async function workUntilNotified(signal, token) {
+  let isNotified = false;
+  signal.addEventListener('abort', () => {
+    isNotified = true;
+  });
+  setTimeout(1000).then(() => Array.from({ length: 1000 }, () => new Array(100_000).fill(0.5)));
+  while (!isNotified) await uninterruptibleStep(token, STEP_MS);
+}
+
 /**
  * @param {AbortSignal} signal
- * @param {import('../index.d.ts').Lease} lease
+ * @param {number} token
+ * @param {() => boolean} leads Asks all other leadership checks.
  */
-async function work(signal, lease) {
+async function work(signal, token, leads) {
+  if (fault === 'full-heap') return workUntilNotified(signal, token);
   if (fault === 'panic') {
-    background = uninterruptibleStep(lease.token);
+    background = uninterruptibleStep(token);
     await setTimeout(100);
     throw new Error('the work has failed');
   }
-  const [elected, held] = [Date.now(), lease.signal];
+  const elected = Date.now();
   for (;;) {
     const now = Date.now();
     // The lease is asked last, because its answer also updates the signals.
     const isWanted = isOpen(signal);
-    if (isWanted || isOpen(held) || passes(() => lease.check()) || lease.remainingMs() > 0) {
-      console.log(`working ${now * 1000} ${lease.token}`);
-    }
-    if (!isWanted) break;
+    if (isWanted || leads()) console.log(`working ${now * 1000} ${token}`);
+    if (!isWanted && fault !== 'stuck') break;
+    if (fault === 'close') await uninterruptibleStep(token, durationMs / 5);
     if (fault === 'block' && now - elected > 300) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, STEP_MS);
     else await setTimeout(STEP_MS);
   }
   if (fault === 'slow-stop') {
     console.log('stopping');
-    await setTimeout(durationMs / 2);
+    await setTimeout(durationMs / (calls ? 2 : 4));
   }
 }
 
@@ -69,20 +82,45 @@ async function observe(election, signal) {
   else for await (const state of election.observeStates({ signal })) show(state);
 }
 
-const client = new Client({ urls: urls.split(',') });
-const election = client.election(name, { holder, durationMs, ...(released ? {} : { releaseOnError: false }) });
-const shutdown = new AbortController();
-process.on('SIGTERM', () => shutdown.abort());
-console.log(fault === 'observe' ? 'observing' : 'campaigning');
-try {
-  while (!shutdown.signal.aborted) {
-    const { signal } = shutdown;
-    await (fault === 'observe' ? observe(election, signal) : election.run(work, { signal })).catch((error) => {
-      if (!(error instanceof LeaseLostError) && error !== shutdown.signal.reason) throw error;
+async function runOlder(signal) {
+  const election = client.election(name, { holder, durationMs, ...(released ? {} : { releaseOnError: false }) });
+  const lead = (stop, lease) => {
+    const held = lease.signal;
+    return work(stop, lease.token, () => isOpen(held) || passes(() => lease.check()) || lease.remainingMs() > 0);
+  };
+  while (!signal.aborted && !closing) {
+    await (fault === 'observe' ? observe(election, signal) : election.run(lead, { signal })).catch((error) => {
+      if (!(error instanceof LeaseLostError) && error !== signal.reason) throw error;
     });
   }
+}
+
+async function runUntil(signal) {
+  const election = client.election(name, { holder, ...(durationMs === 15_000 ? {} : { durationMs }) });
+  const options = fault === 'sick' ? { healthCheck: () => !existsSync(process.env.ELECTION_SICK_FILE) } : {};
+  const lead = (term) =>
+    work(term.signal, term.token, () => election.isLeader() || term.isLeader() || passes(term.check));
+  await election.runUntil(signal, lead, options).catch(async (error) => {
+    if (error.name !== 'StillRunningError') throw error;
+    console.log('still running');
+    if (!passes(() => election.checkHealth())) console.log('unhealthy');
+    await setTimeout(600_000);
+  });
+}
+
+const client = new Client({ urls: urls.split(',') });
+const shutdown = new AbortController();
+let closing;
+process.on('SIGTERM', () => {
+  if (fault === 'close') closing = client.close();
+  else shutdown.abort();
+});
+console.log(fault === 'observe' ? 'observing' : 'campaigning');
+try {
+  await (calls || fault === 'observe' ? runOlder : runUntil)(shutdown.signal);
 } finally {
-  await client.close();
+  await (closing ?? client.close());
   await background;
 }
 console.log('shut down');
+if (closing) process.exit();

@@ -294,11 +294,14 @@ test('a run needs a due time', async (t) => {
 
 test('the examples of the README run, and their processes end', () => {
   const cwd = new URL('..', import.meta.url);
-  const blocks = [...readFileSync(new URL('README.md', cwd), 'utf8').matchAll(/```js\n(.*?)```/gs)];
-  const lastWords = [/step 3 with token/, /stepping down/, /shard 3 has drained/];
+  // election.test.js runs the first, which needs a signal.
+  const [, ...blocks] = readFileSync(new URL('README.md', cwd), 'utf8').matchAll(/```js\n(.*?)```/gs);
+  const lastWords = [/no longer the leader/, /failed over/, /node-1 READY/];
+  lastWords.push(/step 3 with token/, /stepping down/, /shard 3 has drained/);
   assert.equal(blocks.length, lastWords.length);
+  const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
   for (const [at, [, input]] of blocks.entries()) {
-    const output = execFileSync(process.execPath, ['--input-type=module'], { cwd, input, timeout: 25_000 });
+    const output = execFileSync(process.execPath, ['--input-type=module'], { cwd, env, input, timeout: 25_000 });
     assert.match(String(output), lastWords[at]);
   }
 });

@@ -1,0 +1,156 @@
+// The heartbeat of a node, as that of a kubelet: a lease under the name of the node, acquired again after each loss.
+import { EventEmitter, once } from 'node:events';
+import { hostname } from 'node:os';
+import { planOf } from './acquire.js';
+import { misuse } from './errors.js';
+import { Lease } from './lease.js';
+import { checkOptions, HEARTBEAT, STOP_HEARTBEAT } from './options.js';
+import { link, sleep, unlessAborted } from './signals.js';
+import { delayOf } from './standing.js';
+import { quoted, warn } from './warnings.js';
+
+export const NODES_NAMESPACE = 'nodes';
+const DEFAULT_DURATION_MS = 40_000;
+/** The share by which the interval varies, so that nodes that start together drift apart. */
+const JITTER = 0.04;
+const MAX_RETRY_DELAY_MS = 1000;
+
+/** @typedef {import('../index.d.ts').HeartbeatStatus} Status */
+/** @typedef {(namespace: string, name: string, plan: object, signal: AbortSignal) => Promise<Lease>} Acquire */
+
+export class Heartbeat {
+  /** @type {Status} */
+  #status = { state: 'waiting', holder: '' };
+  /** @type {Lease | undefined} */
+  #lease;
+  #events = new EventEmitter().setMaxListeners(0);
+  #stopped = new AbortController();
+  #keepsLease = false;
+  /** @type {Promise<void>} */
+  #running;
+
+  /**
+   * @param {string} node
+   * @param {Record<string, unknown> | undefined} given
+   * @param {Acquire} acquire
+   * @param {AbortSignal} closed The signal of the client.
+   */
+  constructor(node, given, acquire, closed) {
+    if (typeof node !== 'string') throw misuse('the name of a node must be a string, and come before the options');
+    closed.throwIfAborted();
+    /** @type {import('../index.d.ts').HeartbeatOptions} */
+    const options = checkOptions('heartbeat', given, HEARTBEAT);
+    this.name = node || hostname().toLowerCase();
+    const durationMs = options.durationMs ?? DEFAULT_DURATION_MS;
+    const renewEvery = options.renewEveryMs ?? durationMs / 4;
+    const plan = planOf({ ...options, holder: options.holder || this.name, durationMs });
+    if (!(renewEvery > 0 && renewEvery <= durationMs / 3)) {
+      throw misuse('renewEveryMs must be positive, and at most a third of durationMs');
+    }
+    plan.terms.renewEvery = renewEvery * (1 + JITTER * (2 * Math.random() - 1));
+    const body = { ...plan.body, retention: delayOf(options.retentionMs) };
+    /** @param {string} holder */
+    const onQueuedBehind = (holder) => {
+      const status = this.#status;
+      if (status.state !== 'waiting' || status.holder !== holder) this.#set({ state: 'waiting', holder });
+    };
+    const { signal, unlink } = link(this.#stopped.signal, closed);
+    /** @param {boolean} reclaim */
+    const acquireOnce = (reclaim) => {
+      const namespace = options.namespace || NODES_NAMESPACE;
+      return acquire(namespace, this.name, { ...plan, body: { ...body, reclaim }, onQueuedBehind }, signal);
+    };
+    this.#running = this.#run(acquireOnce, Math.min(MAX_RETRY_DELAY_MS, durationMs / 10), signal).finally(unlink);
+    // `stop` and the status report the error.
+    this.#running.catch(() => {});
+  }
+
+  /** @returns {Status} */
+  status() {
+    const loss = this.#status.state === 'beating' && this.#lease?.signal.reason;
+    return loss ? { state: 'lost', error: loss } : this.#status;
+  }
+
+  /**
+   * @param {Record<string, unknown>} [options]
+   * @returns {AsyncGenerator<Status, void>}
+   */
+  async *statuses(options) {
+    const { signal } = /** @type {import('../index.d.ts').Abortable} */ (checkOptions('statuses', options));
+    for (;;) {
+      signal?.throwIfAborted();
+      const status = this.#status;
+      yield status;
+      if (status.state === 'stopped') return;
+      if (status === this.#status) await once(this.#events, 'change', { signal }).catch(() => {});
+    }
+  }
+
+  /** @param {{ keep?: boolean }} [options] */
+  async stop(options) {
+    const { keep } = checkOptions('stop', options, STOP_HEARTBEAT);
+    if (!this.#stopped.signal.aborted) this.#keepsLease = Boolean(keep);
+    this.#stopped.abort();
+    await this.#running;
+  }
+
+  /** @param {Status} status */
+  #set(status) {
+    this.#status = status;
+    this.#events.emit('change');
+  }
+
+  /**
+   * @param {(reclaim: boolean) => Promise<Lease>} acquire
+   * @param {number} retryDelayMs
+   * @param {AbortSignal} signal
+   */
+  async #run(acquire, retryDelayMs, signal) {
+    // A process whose name was taken over waits until the other one is gone, or the two would fight for ever.
+    let isFenced = false;
+    try {
+      while (!signal.aborted) {
+        const lease = await this.#acquire(() => acquire(!isFenced), retryDelayMs, signal);
+        if (!lease) break;
+        this.#lease = lease;
+        this.#set({ state: 'beating', token: lease.token });
+        if (!signal.aborted && !lease.signal.aborted) await unlessAborted(lease.lost, signal).catch(() => {});
+        if (signal.aborted) {
+          if (this.#keepsLease) Lease.holdOf(lease).end('KEPT');
+          else await lease.release();
+          break;
+        }
+        isFenced = lease.signal.reason.reason === 'RECLAIMED';
+        this.#set({ state: 'lost', error: lease.signal.reason });
+      }
+      this.#set({ state: 'stopped' });
+    } catch (error) {
+      this.#set({ state: 'stopped', error: Object(error) });
+      throw error;
+    }
+  }
+
+  /**
+   * Tries until the lease is held. Returns nothing once the heartbeat is stopped, and throws for wrong settings.
+   * @param {() => Promise<Lease>} acquire
+   * @param {number} retryDelayMs
+   * @param {AbortSignal} signal
+   */
+  async #acquire(acquire, retryDelayMs, signal) {
+    for (let hasWarned = false; !signal.aborted; hasWarned = true) {
+      try {
+        return await acquire();
+      } catch (thrown) {
+        if (signal.aborted) return;
+        const error = Object(thrown);
+        const isWrong = error.kind === 'misuse' || !error.kind;
+        if (isWrong || !hasWarned) {
+          warn(`the heartbeat of ${quoted(this.name)} ${isWrong ? 'has stopped' : 'retries'}: ${error.message}`);
+        }
+        if (isWrong) throw thrown;
+        this.#set({ state: 'waiting', holder: '', error });
+        await sleep(retryDelayMs, signal).catch(() => {});
+      }
+    }
+  }
+}
