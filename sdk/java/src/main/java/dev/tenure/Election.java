@@ -59,8 +59,9 @@ public final class Election {
      * It also returns if the work returns without being cancelled.
      *
      * <p>The lease is released only after the work has returned, or has passed on its cancellation as an
-     * InterruptedException or a LeaseLostException of this term. After any other exception it is left to expire. By
-     * default, it is renewed every 2/15 of the duration, and a leader that cannot renew has a third of it to stop.
+     * InterruptedException or a LeaseLostException of this term. After any other exception, or one that follows the
+     * second interrupt of slow work, it is left to expire. By default, it is renewed every 2/15 of the duration, and a
+     * leader that cannot renew has a third of it to stop.
      *
      * @throws E what the work throws. After a loss, a yield or a failed health check, an exception is only logged.
      * @throws StillRunningException if cancelled work has not stopped in time. End the process.

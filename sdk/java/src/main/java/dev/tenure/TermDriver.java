@@ -134,7 +134,9 @@ final class TermDriver {
         } else if (hasEnded) {
             Throwable failure = failure();
             WorkEnd result = failure == null ? WorkEnd.OK : failure instanceof Error ? WorkEnd.FATAL : WorkEnd.ERROR;
-            return policy.onEnd(result, failure == null);
+            // The second interrupt may have ended a wait for threads that still work.
+            boolean wasAborted = thrown != null && policy.state() == TermPolicy.State.ABORTED;
+            return policy.onEnd(result, failure == null && !wasAborted);
         }
         action = policy.onTimer(now);
         if (action == Action.NONE) {

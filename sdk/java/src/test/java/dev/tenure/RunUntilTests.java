@@ -195,6 +195,17 @@ final class RunUntilTests {
         election.checkHealth();
     }
 
+    public static void aCleanupThatIsInterruptedAgainLetsTheLeaseExpire() throws Exception {
+        var shutdown = new CompletableFuture<Void>();
+        client().lease("until-abort").duration(MEDIUM).election().runUntil(shutdown, term -> {
+            shutdown.complete(null);
+            term.awaitCancellation();
+            // This stands for a wait for threads that still work.
+            Thread.sleep(Long.MAX_VALUE);
+        });
+        equal(state("until-abort").equals("FREE"), false);
+    }
+
     public static void anOutageCancelsTheTermButNotTheCandidacy() throws Exception {
         try (var server = TestServer.start()) {
             var terms = new LinkedBlockingQueue<Term>();
