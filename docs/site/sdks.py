@@ -37,7 +37,7 @@ def add_sites(with_rust: bool) -> None:
         "-sourcepath",
         "sdk/java/src/main/java",
     ]
-    output("javadoc", *options, "-d", HTML / "api/java", "dev.tenure")
+    output("javadoc", *options, "-d", HTML / "api/java", "dev.tenure", "dev.tenure.testing")
     if with_rust:
         # The usual folder may have the documentation of other crates, and of private items.
         output("cargo", "doc", "--locked", "--no-deps", "--package=tenure-client", "--target-dir", WORK / "cargo")

@@ -63,9 +63,9 @@ def test_election(start: Start) -> None:
     first.says("working")
     second = start("go", "election")
     first.interrupt()
-    second.says("leading with token")
+    second.says("working with token")
     second.interrupt()
-    assert start("tenure", "history example").ended().count("RELEASED") == 2
+    assert start("tenure", "history scheduler").ended().count("RELEASED") == 2
 
 
 def test_heartbeat(start: Start) -> None:

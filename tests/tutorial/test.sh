@@ -17,8 +17,8 @@ if [ "${1:-}" != --build ]; then
 #!/bin/sh
 case "$*" in
 "build --quiet --bin tenured") mkdir -p target/debug && ln -sf "$TENURE_BIN_DIR/tenured" target/debug ;;
-"build --quiet --example leader_election")
-    mkdir -p target/debug/examples && ln -sf "$TENURE_BIN_DIR/examples/leader_election" target/debug/examples ;;
+"build --quiet --example scheduler")
+    mkdir -p target/debug/examples && ln -sf "$TENURE_BIN_DIR/examples/scheduler" target/debug/examples ;;
 *) echo "tests/tutorial/test.sh does not know: cargo $*" && exit 1 ;;
 esac
 CARGO

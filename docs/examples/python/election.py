@@ -1,18 +1,19 @@
-"""Campaigns, and leads until Ctrl-C. Start it twice."""
+"""Campaigns, and leads until SIGTERM or Ctrl-C. Start it twice."""
 
-from contextlib import suppress
+import signal
+import threading
 
 import tenure
 
 
-def lead(lease: tenure.Lease) -> None:
-    print("leading with token", lease.token)
-    with suppress(KeyboardInterrupt):  # Work that returns hands over at once.
-        while not lease.lost.wait(1):
-            print("working")
+def work(term: tenure.Term) -> None:
+    while not term.cancelled.wait(0.5):
+        print("working with token", term.token, flush=True)
 
 
-with suppress(KeyboardInterrupt), tenure.Client() as client:
-    # After an exception the lease expires, and a loss ends the process. So no thread works beside a successor.
-    election = client.election("example", data="10.0.0.1:8080", release_on_error=False)
-    election.run(lead, campaign_again=False)
+shutdown = threading.Event()
+for number in signal.SIGTERM, signal.SIGINT:
+    signal.signal(number, lambda *_: shutdown.set())
+
+with tenure.Client() as client:
+    client.election("scheduler").run_until(shutdown, work)

@@ -7,7 +7,6 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"time"
 
 	tenure "tenure.dev/sdk/go"
 )
@@ -15,26 +14,17 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	client, err := tenure.New(tenure.Config{Namespace: "nodes"})
+	client, err := tenure.New(tenure.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer client.Close()
+	defer client.Close() // This releases the lease, so that others see at once that the node has left.
 
-	options := tenure.LeaseOptions{Holder: "node-1", Duration: 40 * time.Second, Reclaim: true}
-	for ctx.Err() == nil {
-		lease, err := client.Acquire(ctx, "node-1", options)
-		if err != nil {
-			log.Print(err)
-			time.Sleep(time.Second)
-			continue
-		}
-		fmt.Println("beating")
-		select {
-		case <-lease.Lost():
-			options.Reclaim = false // A newer process may have taken the name over.
-		case <-ctx.Done():
-		}
-		lease.Release(ctx)
+	heartbeat, err := client.Heartbeat("node-1", tenure.HeartbeatOptions{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	for status := range heartbeat.Statuses(ctx) {
+		fmt.Println(status.State)
 	}
 }

@@ -9,8 +9,18 @@ use tenure_tests::{Cluster, Tool, binaries, clock, program::Program, wait::HANG_
 use crate::test_server::{dev, text};
 
 /// The examples. Each has a test below.
-const EXAMPLES: [&str; 9] =
-    ["fencing", "fencing_sqlite", "heartbeat", "leader_election", "lock", "nodes", "once", "semaphore", "shards"];
+const EXAMPLES: [&str; 10] = [
+    "fencing",
+    "fencing_sqlite",
+    "heartbeat",
+    "leader_election",
+    "lock",
+    "nodes",
+    "once",
+    "scheduler",
+    "semaphore",
+    "shards",
+];
 
 fn start(cluster: &Cluster, example: &str, args: &[&str]) -> anyhow::Result<Program> {
     Program::start(&binaries::examples()?.join(example), &cluster.endpoints(), cluster.dir(), args)
@@ -89,6 +99,30 @@ async fn nodes_example_shows_the_heartbeat_example_come_and_go() -> anyhow::Resu
     members.line("node-1 has left").await?;
     members.signal(Signal::INT)?;
     output(members).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn election_of_the_manual_is_the_scheduler_example_and_hands_over_at_sigterm() -> anyhow::Result<()> {
+    let read = |file: &str| std::fs::read_to_string(binaries::repository().join(file));
+    let source = read("client/examples/scheduler.rs")?;
+    for page in ["README.md", "client/README.md", "docs/tutorial.md", "docs/leader-election.md"] {
+        ensure!(read(page)?.contains(&source), "{page} does not show client/examples/scheduler.rs");
+    }
+    let cluster = Cluster::one("examples-scheduler").await?;
+    let mut first = start(&cluster, "scheduler", &[])?;
+    first.line("working with token").await?;
+    let mut second = start(&cluster, "scheduler", &[])?;
+    first.signal(Signal::TERM)?;
+    output(first).await?;
+    second.line("working with token").await?;
+    let holds = tenure_client::Client::builder()
+        .endpoints(cluster.endpoints().split(','))
+        .build()?
+        .history("scheduler")
+        .await?
+        .holds;
+    ensure!(holds[1].end_reason == Some(tenure_client::EndReason::Released), "{holds:?}");
     cluster.passed()
 }
 
