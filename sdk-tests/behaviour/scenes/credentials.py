@@ -2,6 +2,7 @@
 
 - `renewed-certificate`: The files are replaced, and the next connection has the new identity, also if it could resume a
   session. While only one of the two files is replaced, the last good pair is used.
+- `late-token`: A standby whose token is rejected logs that and keeps trying, and leads once its file is right again.
 - `key-formats`: RSA keys as PKCS #1 and PKCS #8, EC keys as SEC 1 (also after `EC PARAMETERS`) and PKCS #8, and Ed25519
   keys are taken, also in one file with the certificate, in either order. An encrypted key is refused: `encrypted`.
 - `saved-files`: The authority, the certificate, the key and the token file are taken with a byte order mark, with CRLF,
@@ -18,9 +19,12 @@ from __future__ import annotations
 import codecs
 from collections.abc import Callable, Iterator
 
+from waiting import until
+
 from ..authority import openssl
 from ..checks import expect
 from ..driver import Driver
+from ..rival import Rival, expect_queue
 from ..stage import PATIENT_MS, Stage, scene
 
 # The timeout of calls that cannot succeed.
@@ -66,6 +70,28 @@ def next_connection_has_the_new_identity(stage: Stage) -> None:
     stage.file(key, replacing=files["key"])
     relay.break_connections()
     expect_user(stage, driver, "bob", "after both files were replaced")
+
+
+@scene("late-token")
+def standby_survives_a_rejected_token(stage: Stage) -> None:
+    secure, name = stage.world.secure, stage.lease_name()
+    relay, token_file = stage.relay(secure), stage.file(stage.world.token)
+    url = stage.url(stage.name(relay).host, tls=True)
+    driver = stage.connected(url, ca=str(stage.world.authority.file), token_file=token_file)
+    leader = Rival(secure, name, "leader", {})
+    driver.send("campaign", name=name, holder="standby")
+    expect_queue(secure, name, "standby")
+    stage.file("wrong", replacing=token_file)
+
+    def is_rejected() -> bool:
+        # An SDK may use its token for some seconds, and a replica checks it only for a new request.
+        relay.break_connections()
+        return "token" in driver.warnings() or driver.has_answered()
+
+    until(is_rejected, "the standby reports its rejected token", pause=1)
+    stage.file(stage.world.token, replacing=token_file)
+    leader.release()
+    driver.success("campaign")
 
 
 def key_forms(key_type: str, key: str) -> Iterator[tuple[str, str]]:

@@ -3,6 +3,7 @@
 - `reclaim`: With `reclaim`, the same holder name gets a greater token, and the first process loses its hold. Without
   it, or with another name, the acquire fails. A campaign refuses it, and says `reclaim`; Rust's elections have no such
   option.
+- `logged-loss`: A revoked lease is logged with its token, whether a renewal or only the release reveals that.
 - `ended-context`: After `release`, after `close`, and after both, the lease is free long before its end.
 """
 
@@ -14,6 +15,16 @@ from ..checks import expect
 from ..stage import HOLD, LONG_MS, Stage, scene
 
 RELEASE_TIMEOUT = 15
+
+
+@scene("logged-loss", ["renewal", "release"])
+def loss_is_logged(stage: Stage, revealed_by: str) -> None:
+    driver, name = stage.connected(stage.direct(stage.world.plain)), stage.lease_name()
+    token = driver.must("acquire", name=name, duration_ms=HOLD * 1000 if revealed_by == "renewal" else LONG_MS)["token"]
+    stage.world.plain.post(f"namespaces/default/leases/{name}/revoke", {"token": token})
+    if revealed_by == "release":
+        driver.must("release", name=name)
+    until(lambda: str(token) in driver.warnings() and "lost" in driver.warnings(), "the loss is logged")
 
 
 @scene("reclaim")
