@@ -74,6 +74,18 @@ func TestWorkThatClosesItsClientLetsTheLeaseExpire(t *testing.T) {
 	}
 }
 
+func TestCloseDoesNotCompleteARunThatItHasCutShort(t *testing.T) {
+	s := newStage(t)
+	err := callsWithWork["RunOnce"](t.Context(), s.client, lasting, func(ctx context.Context) error {
+		go s.client.Close()
+		<-ctx.Done()
+		return nil
+	})
+	matches(t, err, tenure.ErrLost)
+	equal(t, callsWithWork["RunOnce"](t.Context(), s.other, lasting, func(context.Context) error { return errWork }),
+		errWork)
+}
+
 func TestALossDoesNotLookLikeAShutdown(t *testing.T) {
 	for _, name := range []string{"Run", "RunOnce"} {
 		t.Run(name, func(t *testing.T) {

@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"log/slog"
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -92,7 +94,7 @@ type Heartbeat struct {
 func (c *Client) Heartbeat(node string, options HeartbeatOptions) (*Heartbeat, error) {
 	if node == "" {
 		host, _ := os.Hostname()
-		node = cmp.Or(host, "localhost")
+		node = cmp.Or(strings.ToLower(host), "localhost")
 	}
 	request, err := options.request(node)
 	if err != nil {
@@ -190,6 +192,9 @@ func (h *Heartbeat) run(ctx context.Context, request wish) error {
 	for {
 		lease, err := h.acquire(ctx, request)
 		if lease == nil {
+			if err != nil {
+				h.client.transport.warnings.log(slog.LevelError, "a heartbeat has stopped", "node", h.node, "cause", err)
+			}
 			h.set(HeartbeatStatus{State: HeartbeatStopped, Err: err}, nil)
 			return err
 		}

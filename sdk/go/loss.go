@@ -18,14 +18,6 @@ var ErrLost = errors.New("tenure: the lease was lost")
 // Is tells whether target is [ErrLost].
 func (e *LostError) Is(target error) bool { return target == ErrLost }
 
-// Unwrap returns the failure of the last renewal, or nil. It never matches [context.Canceled].
-func (e *LostError) Unwrap() error {
-	if errors.Is(e.Cause, context.Canceled) {
-		return notCanceled{e.Cause}
-	}
-	return e.Cause
-}
-
 // notCanceled matches all that its error matches, except context.Canceled, which programs take for a shutdown.
 type notCanceled struct{ error }
 

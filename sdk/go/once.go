@@ -82,6 +82,10 @@ func (c *Client) RunOnce(
 		return true, withLoss(run.loss(), err)
 	}
 	hasFailed = false
+	if run.Err() != nil && run.hold.loss() == nil && !run.completed.Load() {
+		// Close has ended the run, and the work may have returned early for that.
+		return true, run.Err()
+	}
 	return true, run.Complete(context.WithoutCancel(ctx))
 }
 

@@ -18,7 +18,7 @@ type runSettings struct {
 }
 
 // OnStopped sets a function that is called once after each term, also before [ErrStillRunning] is returned. The next
-// campaign waits for it. Its panic is logged.
+// campaign waits for it, for as long as the work has to stop. Its panic is logged.
 func OnStopped(callback func()) RunOption { return func(s *runSettings) { s.onStopped = callback } }
 
 // OnNewLeader sets a function that is called for each new leader that the candidate sees, itself included. The calls

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"time"
 )
 
 // ErrStillRunning means that a leader's work has ignored its cancellation. The lease is no longer renewed, so another
@@ -72,7 +73,7 @@ func (e *Election) RunUntil(
 		}
 		then, err := term.run(work)
 		if settings.onStopped != nil {
-			e.runCallback("OnStopped", settings.onStopped)
+			e.runCallback("OnStopped", settings.onStopped, time.After(request.StopBefore))
 		}
 		if then != thenCampaign {
 			return err
@@ -118,15 +119,21 @@ func (e *Election) announceLeaders(ctx context.Context, callback func(Leader)) {
 				e.client.transport.warnings.warn("OnNewLeader cannot watch the election, and keeps trying", err)
 			} else if leader.Token > newest {
 				newest = leader.Token
-				e.runCallback("OnNewLeader", func() { callback(leader) })
+				e.runCallback("OnNewLeader", func() { callback(leader) }, nil)
 			}
 		}
 	}
 }
 
-func (e *Election) runCallback(name string, callback func()) {
-	if result := <-goGuarded(func() error { callback(); return nil }); result.err != nil {
-		e.log(slog.LevelWarn, "a callback failed", "callback", name, "cause", result.err)
+// runCallback waits for a callback, but not beyond the time at which limit fires.
+func (e *Election) runCallback(name string, callback func(), limit <-chan time.Time) {
+	select {
+	case result := <-goGuarded(func() error { callback(); return nil }):
+		if result.err != nil {
+			e.log(slog.LevelWarn, "a callback failed", "callback", name, "cause", result.err)
+		}
+	case <-limit:
+		e.log(slog.LevelWarn, "a callback has not returned in time, and is no longer waited for", "callback", name)
 	}
 }
 

@@ -57,6 +57,18 @@ func TestAShutdownOrACloseWithdrawsAStandby(t *testing.T) {
 	}
 }
 
+func TestAHungOnStoppedDoesNotSwallowTheShutdown(t *testing.T) {
+	s := newStage(t)
+	options := lasting
+	options.StopBefore = 100 * time.Millisecond
+	c := s.campaign(options, tenure.OnStopped(func() { <-t.Context().Done() }))
+	term := receive(t, c.turns)
+	c.shutDown()
+	term.end <- nil
+	equal(t, receive(t, c.result), nil)
+	equal(t, s.log.count("callback=OnStopped"), 1)
+}
+
 func TestWorkThatEndsByItselfEndsTheCall(t *testing.T) {
 	s := newStage(t)
 	for _, want := range []error{errWork, context.Canceled, nil} {

@@ -71,10 +71,10 @@ func TestOnlyConsecutiveRejectionsAddUp(t *testing.T) {
 	equal(t, series.add(20, rejection), 0)
 }
 
-func TestALossUnwrapsToItsCauseButNeverToACancellation(t *testing.T) {
+func TestALossMatchesNeitherItsCauseNorACancellation(t *testing.T) {
 	lost := error(&LostError{Reason: "NOT_RENEWED", Cause: errorf(NotApplied, "%w", context.Canceled)})
-	equal(t, []any{errors.Is(lost, ErrLost), errors.Is(lost, context.Canceled), details(lost).Kind},
-		[]any{true, false, NotApplied})
+	equal(t, []any{errors.Is(lost, ErrLost), errors.Is(lost, context.Canceled), errors.As(lost, new(*Error))},
+		[]any{true, false, false})
 }
 
 func TestATermReadsTheClockAndItsSupervisorHearsOfTheLoss(t *testing.T) {

@@ -589,11 +589,11 @@ export interface Election {
    * 15 s and is renewed every 2 s, and the work has 5 s to stop.
    *
    * The work must settle once the signal of its term is aborted. The lease is released only after that. If the work
-   * rejects with anything but that abort, the lease is left to expire.
+   * rejects, even with that abort, the lease is left to expire.
    *
    * The call is fulfilled after a shutdown, when the client is closed, and if the work returns without being cancelled.
-   * It rejects with an error of the work, unless the work had to step down for the next leader. It rejects with a
-   * {@link StillRunningError} if cancelled work does not stop, and then the process must end.
+   * It rejects with an error of the work, unless that is the abort or the work had to step down for the next leader.
+   * It rejects with a {@link StillRunningError} if cancelled work does not stop, and then the process must end.
    */
   runUntil(shutdown: AbortSignal, work: (term: Term) => unknown, options?: RunOptions): Promise<void>;
   /** Asks the cluster for the present leader. Null means that nobody leads. */

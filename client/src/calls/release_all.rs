@@ -27,7 +27,7 @@ impl Client {
     ///
     /// The work of [`run_until`](crate::LeaderElection::run_until) or [`run`](crate::LeaderElection::run) is cancelled,
     /// and its lease is released when it has returned. If it needs more than its time to stop, or 5 s if that is
-    /// longer, the lease is left to expire.
+    /// longer, the lease is left to expire. `run_until` then campaigns again, so shut it down first.
     ///
     /// Releases that have begun go on if the future is dropped. Attempts that still wait for a lease are not ended, so
     /// drop them first. The client can be used afterwards.

@@ -40,11 +40,12 @@ pub struct HeartbeatBuilder {
 
 impl Client {
     /// Prepares the heartbeat of a node, by which others see that it is alive. An empty name means the name of this
-    /// host.
+    /// host in lower case.
     ///
     /// End with [`start`](HeartbeatBuilder::start).
     pub fn heartbeat(&self, node: impl Into<String>) -> HeartbeatBuilder {
-        let node = Some(node.into()).filter(|node| !node.is_empty()).unwrap_or_else(host_name);
+        let node =
+            Some(node.into()).filter(|node| !node.is_empty()).unwrap_or_else(|| host_name().to_ascii_lowercase());
         let lease = self.lease(&node).namespace(NODES_NAMESPACE).holder(node).reclaim(true).wait_forever();
         HeartbeatBuilder { lease, duration: DEFAULT_DURATION, renew_every: None }
     }

@@ -44,10 +44,8 @@ export class Heartbeat {
     const durationMs = options.durationMs ?? DEFAULT_DURATION_MS;
     const renewEvery = options.renewEveryMs ?? durationMs / 4;
     const plan = planOf({ ...options, holder: options.holder || this.name, durationMs });
-    if (!(renewEvery > 0 && renewEvery <= durationMs / 3)) {
-      throw misuse('renewEveryMs must be positive, and at most a third of durationMs');
-    }
-    plan.terms.renewEvery = renewEvery * (1 + JITTER * (2 * Math.random() - 1));
+    if (!(renewEvery > 0)) throw misuse('renewEveryMs must be positive');
+    plan.terms.renewEvery = Math.min(renewEvery, plan.terms.renewEvery) * (1 + JITTER * (2 * Math.random() - 1));
     const body = { ...plan.body, retention: delayOf(options.retentionMs) };
     /** @param {string} holder */
     const onQueuedBehind = (holder) => {

@@ -23,8 +23,11 @@ export async function resign(lease) {
   const hold = Lease.holdOf(lease);
   hold.hasWorkEnded = true;
   if (hold.mustExpire) return;
-  const signal = lease.signal.aborted ? AbortSignal.timeout(LOST_RELEASE_TIMEOUT_MS) : undefined;
-  await Lease.releaseUntil(lease, signal).catch((error) => Lease.abandonAfter(lease, error));
+  const signal = lease.remainingMs() === 0 && hold.isLost ? AbortSignal.timeout(LOST_RELEASE_TIMEOUT_MS) : undefined;
+  await Lease.releaseUntil(lease, signal).catch((error) => {
+    warn(`the release of ${quoted(lease.name)} has failed, so others may have to wait for it: ${described(error)}`);
+    Lease.abandonAfter(lease, error);
+  });
 }
 
 export class Lease {
@@ -143,6 +146,11 @@ export class Lease {
   static async sendNextDue(run) {
     if (run.#isCompleted || run.remainingMs() === 0) return;
     await run.#sendCompletion(undefined, undefined).catch(() => {});
+  }
+
+  /** Throws if closing the client has ended a run before its completion: its work may have returned for that. */
+  static checkNotCutShort(run) {
+    if (!run.#isCompleted && run.signal.reason?.reason === 'RELEASED') run.check();
   }
 
   static completeWithoutResult(run, signal) {

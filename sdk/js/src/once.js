@@ -38,6 +38,7 @@ export async function perform(run, work, { signal: outer, atMostOnce, releaseOnE
     run.check();
     await work(checkedBy(signal, () => run.remainingMs()), run);
     hasReturned = true;
+    Lease.checkNotCutShort(run);
     await run.complete();
     unlink();
   } catch (error) {

@@ -12,7 +12,7 @@ const LASTING_LOSSES = ['NOT_RENEWED', 'PREEMPTED', 'RELEASED'];
 
 /** @typedef {import('../index.d.ts').Term} Term */
 /** @typedef {import('./term-policy.js').End} End */
-/** @typedef {{ result: import('./term-policy.js').Result, error?: unknown }} Outcome */
+/** @typedef {{ result: import('./term-policy.js').Result, clean?: boolean, error?: unknown }} Outcome */
 
 export class Supervisor {
   /** @type {Promise<void> | undefined} Is fulfilled when the work has settled. */
@@ -84,10 +84,11 @@ export class Supervisor {
     });
     try {
       await work(term);
-      this.#outcome = { result: 'ok' };
+      this.#outcome = { result: 'ok', clean: true };
     } catch (error) {
       const isOwnSignal = error === term.signal.reason || error === lease.signal.reason;
       const hasObeyed = term.signal.aborted && (isOwnSignal || Object(error).name === 'AbortError');
+      // Even an abort may have ended a Promise.all whose other parts still run, so no rejection is a clean end.
       this.#outcome = hasObeyed ? { result: 'ok' } : { result: 'error', error };
     }
     this.#hold.hasWorkEnded = true;
@@ -106,7 +107,7 @@ export class Supervisor {
       const { reason } = hold.signal.reason;
       policy.onLoss(at, LASTING_LOSSES.includes(reason) ? Math.max(hold.deadline - at, 0) : 0, reason === 'REVOKED');
     }
-    if (this.#outcome) policy.onEnd(this.#outcome.result, this.#outcome.result === 'ok');
+    if (this.#outcome) policy.onEnd(this.#outcome.result, Boolean(this.#outcome.clean));
     else policy.onTimer(at);
     clearTimeout(this.#timer);
     if (policy.end) return this.#onEnd(policy.end);
@@ -146,6 +147,10 @@ export class Supervisor {
       // The work is overdue from now on.
       hold.deadline = Math.min(hold.deadline, now());
     } else if (end.lease === 'expire') {
+      if (this.#outcome?.result === 'ok' && lease.remainingMs() > 0) {
+        const advice = 'for a quick handover, catch the abort and return when all work has stopped';
+        warn(`the work of the leader of ${quoted(lease.name)} has rejected, so its lease expires: ${advice}`);
+      }
       Lease.leaveToExpire(lease);
     } else {
       Lease.noteSuccess(lease);

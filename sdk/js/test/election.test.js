@@ -42,7 +42,6 @@ describe('elections', { concurrency: 4 }, () => {
       await cancelled(term);
       events.push([term.signal.reason.reason ?? term.signal.reason, term.isLeader()]);
       if (!term.isLeader()) throw new Error('the fenced write was rejected');
-      term.signal.throwIfAborted();
     };
     const onStopped = () => assert.fail(`a callback may fail: ${events.push('stopped')}`);
     const running = election.runUntil(shutdown.signal, work, { onStopped, onNewLeader: (it) => leaders.push(it) });
@@ -73,6 +72,13 @@ describe('elections', { concurrency: 4 }, () => {
     await assert.rejects(failing, { name: 'AbortError' });
     await client.close();
     assert.deepEqual([leaked.signal.aborted, leaked.isLeader(), await firstEnd(server, 'b')], [true, false, 'EXPIRED']);
+  });
+
+  test('an abort that the work does not catch is no failure, and no proof that the work has stopped', async (t) => {
+    const [server, shutdown] = [await serve(t), new AbortController()];
+    const work = ({ signal }) => Promise.all([setTimeout(60_000, 0, { signal }), setTimeout(500), shutdown.abort()]);
+    await server.client().election('a', { durationMs: 3000 }).runUntil(shutdown.signal, work);
+    assert.equal(await firstEnd(server, 'a'), 'EXPIRED');
   });
 
   test('a standby leaves the queue at a shutdown and at a close', async (t) => {
@@ -143,7 +149,9 @@ describe('elections', { concurrency: 4 }, () => {
   const CALLS = {
     runUntil: (client, work) => client.election('a', { durationMs: 60_000 }).runUntil(never(), work),
     run: (client, work) => assert.rejects(client.election('a', { durationMs: 60_000 }).run(work), LeaseLostError),
-    runOnce: (client, work) => client.runOnce('a', new Date(2024, 0), work, { durationMs: 60_000 }),
+    // The run is not completed, because its work may have returned early.
+    runOnce: (client, work) =>
+      assert.rejects(client.runOnce('a', new Date(2024, 0), work, { durationMs: 60_000 }), LeaseLostError),
   };
   for (const [name, call] of Object.entries(CALLS)) {
     test(`close releases after the work of ${name}, and other leases meanwhile`, async (t) => {
@@ -156,7 +164,7 @@ describe('elections', { concurrency: 4 }, () => {
       await setTimeout(300);
       assert.equal((await other.get('a')).state, 'HELD');
       finish.open();
-      assert.equal((await closing).state, 'FREE');
+      assert.deepEqual([(await closing).state, (await closing).doneUntil], ['FREE', undefined]);
       await running;
     });
   }

@@ -58,7 +58,7 @@ describe('heartbeats', { concurrency: 4 }, () => {
 
   test('wrong settings stop a heartbeat with their error', async (t) => {
     const client = (await serve(t)).client();
-    for (const call of [[{}], ['a', { renewEveryMs: 20_000 }], ['a', { duration: 5 }], ['a', 5]]) {
+    for (const call of [[{}], ['a', { renewEveryMs: 0 }], ['a', { duration: 5 }], ['a', 5]]) {
       assert.throws(() => client.heartbeat(...call), { kind: 'misuse' });
     }
     const heartbeat = client.heartbeat('not a name');

@@ -11,14 +11,19 @@ import tenure
     re.findall(r"```python\n(.*?)```", part, re.DOTALL)
     for part in (SDK / "README.md").read_text().split("## Frameworks")
 )
-EXAMPLES = CORE + [pytest.param(code, marks=pytest.mark.frameworks) for code in FRAMEWORKS]
+# These run until a signal.
+ELECTIONS = [code for code in (FIRST, *CORE) if "SIGTERM, signal.SIGINT" in code]
+EXAMPLES = [code for code in CORE if code not in ELECTIONS] + [
+    pytest.param(code, marks=pytest.mark.frameworks) for code in FRAMEWORKS
+]
 
 
-def test_another_process_takes_over_from_the_first_example(python, cluster):
+@pytest.mark.parametrize("style", [0, 1], ids=["threads", "asyncio"])
+def test_another_process_takes_over_from_the_election(python, cluster, style):
     with tenure.Client(cluster.urls) as client:
-        first = python("-c", FIRST)
+        first = python("-c", ELECTIONS[style])
         old_token = int(first.stdout.readline().split()[-1])
-        second = python("-c", FIRST)
+        second = python("-c", ELECTIONS[style])
         until(lambda: client.get("scheduler").waiters)
         first.terminate()
         assert first.wait(TIMEOUT) == 0

@@ -3,8 +3,10 @@
 import asyncio
 import queue
 import signal
+import sys
 import threading
 import time
+from contextlib import suppress
 
 import pytest
 from support import TIMEOUT, queue_of, until
@@ -127,6 +129,7 @@ def test_wrong_arguments_are_rejected(client, shutdown):
     run_until = client.election("a").run_until
     for arguments, options, text in (
         ((print, shutdown), {}, "threading.Event"),
+        ((shutdown, None), {}, "which is a function"),
         ((shutdown, coroutine), {}, "tenure.aio"),
         ((shutdown, print), {"health_check": coroutine}, "tenure.aio"),
         ((shutdown, print), {"health_check": True}, "without calling it"),
@@ -232,13 +235,13 @@ def run_async(cluster, namespace):
     return lambda work, cancel=False, **options: asyncio.run(run(work, cancel, options))
 
 
-def test_a_cancelled_task_is_released_after_its_cleanup(client, run_async):
+def test_a_cancelled_task_that_returns_is_released_after_its_cleanup(client, run_async):
     events = []
 
     async def work(term):
         try:
             await asyncio.sleep(600)
-        finally:
+        except asyncio.CancelledError:
             await asyncio.sleep(0.1)
             events.append(term.is_leader)
 
@@ -250,29 +253,37 @@ def test_a_cancelled_task_is_released_after_its_cleanup(client, run_async):
     assert (events, first_end(client)) == ([True, "stopped"], "RELEASED")
 
 
-def test_a_task_that_waits_for_its_cancellation_is_not_interrupted(run_async):
+def test_work_that_checks_its_term_is_not_interrupted(client, run_async):
     events = []
 
-    async def work(term):
-        await term.cancelled.wait()
+    async def consume(term):
+        while not term.cancelled:
+            await asyncio.sleep(0.1)
         await asyncio.sleep(0.1)
-        events.append("cleaned up")
+        events.append(term.is_leader)
 
-    run_async(work)
-    assert events == ["cleaned up"]
+    run_async(lambda term: asyncio.wait([asyncio.create_task(consume(term))]))
+    assert (events, first_end(client)) == ([True], "RELEASED")
 
 
-@pytest.mark.parametrize(("way", "end"), [("term", "RELEASED"), ("asyncio", "EXPIRED"), ("gather", "EXPIRED")])
+def test_an_exit_in_a_health_check_ends_the_program(run_async):
+    with pytest.raises(SystemExit):
+        run_async(pytest.fail, health_check=sys.exit)
+
+
+@pytest.mark.parametrize(("way", "end"), [("term", "RELEASED"), ("asyncio", "EXPIRED")])
 def test_a_lease_is_never_released_beside_a_blocking_step(client, run_async, way, end):
-    held = []
+    held, terms = [], []
 
     def step():
-        time.sleep(0.7)
+        until(lambda: terms[0].cancel_reason)
+        time.sleep(0.1)
         held.append(client.get("a").held)
 
     async def work(term):
-        stepping = term.to_thread(step) if way == "term" else asyncio.to_thread(step)
-        await (asyncio.gather(stepping) if way == "gather" else stepping)
+        terms.append(term)
+        with suppress(asyncio.CancelledError if way == "term" else ()):
+            await (term if way == "term" else asyncio).to_thread(step)
 
     run_async(work)
     assert (held, first_end(client)) == ([True], end)

@@ -19,7 +19,7 @@ class Call:
         self.is_clean = True
 
     def cancel(self) -> None:
-        """Interrupts the function, if that is possible and it has not noticed the end of its term by itself."""
+        """Interrupts the function, if that is possible and it would not notice the end of its term by itself."""
 
     def abort(self) -> None:
         """Interrupts the function, if that is possible."""

@@ -66,7 +66,7 @@ class Health:
         call, is_due = self._call, clock.since(self._due) >= 0
         if call and self._awaits_result:
             if call.done.is_set:
-                self._note(repr(call.error) if call.error else "it returned False" if _is_false(call.result) else "")
+                self._note(repr(call.error) if call.error else _failure_of(call.result))
             elif is_due:
                 call.abort()
                 self._note(f"it took longer than {self._check.timeout:g} s")
@@ -93,6 +93,6 @@ class Health:
             log.info("The health check of the candidate for %s passes again.", self._election)
 
 
-def _is_false(result: object) -> bool:
-    """A check that returns nothing reports its failures by exceptions."""
-    return result is not None and not result
+def _failure_of(result: object) -> str:
+    """Returns an empty text unless the result is a failure. As in the other SDKs, only False is one."""
+    return "it returned False" if result is False else ""

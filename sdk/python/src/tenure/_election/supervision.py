@@ -47,8 +47,8 @@ class Supervision:
             remaining = max(0.0, -clock.since(hold.deadline)) if lost in _LASTING_LOSSES else 0.0
             policy.on_loss(now, remaining, revoked=lost == "REVOKED")
         if has_ended:
-            result = self._result()
-            policy.on_end(result, clean=result == "ok" and self.work.is_clean)
+            # Even a cancellation may have ended a wait for tasks or threads that still run.
+            policy.on_end(self._result(), clean=self.work.error is None and self.work.is_clean)
         else:
             policy.on_timer(now)
             self._stop_work()
@@ -61,9 +61,14 @@ class Supervision:
         if end.then == "still_running":
             hold.give_up_work()
             work.done.listen(hold.work_ended.set)
+            # `asyncio.run` shows no exception before all tasks have ended.
+            log.warning("The work of the leader of %s did not stop, so its lease expires. End this process.", hold.name)
             return Job.done(False)
         if end.then != "fail" and self._result() != "ok":
             log.warning("The cancelled work of the leader of %s has failed: %r", hold.name, work.error)
+        elif isinstance(work.error, asyncio.CancelledError) and hold.remaining():
+            advice = "For a quick handover, return when term.cancelled is set."
+            log.warning("The task of the leader of %s was cancelled, so its lease expires. %s", hold.name, advice)
         if not end.release:
             return session.leave_to_expire(hold)
         note_end(hold, None, None)
@@ -82,7 +87,7 @@ class Supervision:
     def _result(self) -> Result:
         error = self.work.error
         if isinstance(error, asyncio.CancelledError):
-            return "ok" if self._is_cancelled else "error"
+            return "ok" if self.policy.reason else "error"
         if error is None or (isinstance(error, LeaseLost) and self.policy.reason is Reason.LOST):
             return "ok"
         return "error" if isinstance(error, Exception) else "fatal"

@@ -91,9 +91,9 @@ class Election(BaseElection):
         `health_check_interval` seconds, and fails after `health_check_timeout` (default: a third of the duration). A
         leader steps down after `health_check_failures` failures in a row, and a standby after one.
         """
-        if not hasattr(shutdown, "is_set"):
-            raise Misuse(f"shutdown must be a threading.Event, not {type(shutdown).__name__}; the work comes second")
-        check_callable(work=work, on_stopped=on_stopped, on_new_leader=on_new_leader, health_check=health_check)
+        if not hasattr(shutdown, "is_set") or not callable(work):
+            raise Misuse("run_until takes a threading.Event for the shutdown, and then the work, which is a function")
+        check_callable(on_stopped=on_stopped, on_new_leader=on_new_leader, health_check=health_check)
         timing = health_check_interval, health_check_timeout, health_check_failures
         check = HealthCheck.of(health_check, *timing, self._spec.terms.duration)
         for function in work, on_stopped, on_new_leader, health_check:

@@ -103,8 +103,8 @@ class Election(BaseElection):
 
         `work` must return once its term is cancelled: after a loss, a yield request, a failed health check or a
         shutdown. The lease is released only after that. If the work raises, the lease is left to expire.
-        It runs as a task, which is cancelled unless it notices `term.cancelled` first. Cancelling the caller is a
-        shutdown, and CancelledError is raised after it. All other functions may be `async def` as well.
+        It runs as a task, which is cancelled if it never uses `term.cancelled`, or does not stop in time. Cancelling
+        the caller is a shutdown, and CancelledError is raised after it. All other functions may be `async def` as well.
 
         The call returns after a shutdown, when the client is closed, and if the work returns without being cancelled.
         It raises an exception of the work, unless the work had to step down for the next leader. It raises
@@ -115,9 +115,9 @@ class Election(BaseElection):
         `health_check_interval` seconds, and fails after `health_check_timeout` (default: a third of the duration). A
         leader steps down after `health_check_failures` failures in a row, and a standby after one.
         """
-        if not isinstance(shutdown, asyncio.Event):
-            raise Misuse(f"shutdown must be an asyncio.Event, not {type(shutdown).__name__}; the work comes second")
-        check_callable(work=work, on_stopped=on_stopped, on_new_leader=on_new_leader, health_check=health_check)
+        if not isinstance(shutdown, asyncio.Event) or not callable(work):
+            raise Misuse("run_until takes an asyncio.Event for the shutdown, and then the work, which is a function")
+        check_callable(on_stopped=on_stopped, on_new_leader=on_new_leader, health_check=health_check)
         timing = health_check_interval, health_check_timeout, health_check_failures
         check = HealthCheck.of(health_check, *timing, self._spec.terms.duration)
         candidate, start = self._candidate, Tasks()
@@ -128,7 +128,7 @@ class Election(BaseElection):
 
             async def run_work() -> object:
                 # A blocked event loop may start this task long after the election.
-                return None if term.cancelled else finished(await work(term))
+                return None if term.cancel_reason else finished(await work(term))
 
             return term, start.start(call, run_work, "tenure-work")
 

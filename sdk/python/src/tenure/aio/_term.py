@@ -31,13 +31,10 @@ class TaskCall(Call):
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__()
         self.task: asyncio.Task[None] | None = None
-        # True while the task will notice its cancellation by itself. Interrupting it would only cut its cleanup short.
+        # True if the work uses `term.cancelled`. Cancelling its task would only keep it from stopping in order.
         self.is_listening = False
         self._loop = loop
         self._steps: set[asyncio.Task[Any]] = set()
-        self._has_begun = self._is_interrupted = False
-        # The tasks that were in `asyncio.to_thread` when this one was interrupted.
-        self._in_thread: list[asyncio.Task[Any]] = []
 
     def start(self, function: Callable[[], object], name: str) -> None:
         """Creates the task. Only the event loop calls this."""
@@ -45,11 +42,12 @@ class TaskCall(Call):
         self.task.add_done_callback(self._note_end)
 
     def cancel(self) -> None:
-        """Cancels the task, unless it has noticed the end of its term by itself."""
+        """Cancels the task, unless it will notice the end of its term by itself."""
         self._post(lambda: None if self.is_listening else self._interrupt())
 
     def abort(self) -> None:
-        """Cancels the task."""
+        """Cancels the task. That may cut its cleanup short, even if it then returns."""
+        self.is_clean = False
         self._post(self._interrupt)
 
     async def run_step(self, step: Callable[[], T]) -> T:
@@ -60,12 +58,14 @@ class TaskCall(Call):
         return await asyncio.shield(task)
 
     async def _run(self, function: Callable[[], object]) -> None:
-        self._has_begun = True
         try:
             result = function()
             self.result = await result if inspect.isawaitable(result) else result
         except BaseException as error:
             self.error = error
+            # A signal handler raises these in whichever task is running, and asyncio then ends the loop.
+            if isinstance(error, (SystemExit, KeyboardInterrupt)):
+                raise
 
     def _post(self, function: Callable[[], object]) -> None:
         # The loop may be closed.
@@ -73,38 +73,22 @@ class TaskCall(Call):
             self._loop.call_soon_threadsafe(function)
 
     def _interrupt(self) -> None:
-        if self.task and not self.task.done():
-            self._in_thread += filter(_awaits_thread, asyncio.all_tasks(self._loop))
-            self._is_interrupted = self.task.cancel()
+        if self.task:
+            self.task.cancel()
 
     def _note_end(self, ended: asyncio.Task[Any]) -> None:
-        if ended in self._steps:
-            self._steps.remove(ended)
-            if ended.cancelled():
-                # The loop is shutting down, and the thread runs on.
-                self.is_clean = False
-            else:
-                ended.exception()
-        if self._steps or not self.task or not self.task.done():
-            return
-        if not self._has_begun:
-            self.error = asyncio.CancelledError()
-        # Cancelling `asyncio.to_thread` ends the wait, and leaves the thread running.
-        if any(task is self.task or task.cancelled() for task in self._in_thread):
+        self._steps.discard(ended)
+        if ended.cancelled() and ended is self.task:
+            # The function has not begun.
+            self.result = False
+        elif ended.cancelled():
+            # The loop is shutting down, and the thread of this step runs on.
             self.is_clean = False
-        if isinstance(self.error, asyncio.CancelledError) and not self._is_interrupted:
-            self.is_clean = False
-        self._in_thread.clear()
-        self.done.set()
-
-
-def _awaits_thread(task: asyncio.Task[Any]) -> bool:
-    awaited: object = task.get_coro()
-    while inspect.iscoroutine(awaited):
-        if awaited.cr_code is asyncio.to_thread.__code__:
-            return True
-        awaited = awaited.cr_await
-    return False
+        else:
+            # This marks the exception as seen.
+            ended.exception()
+        if self.task and self.task.done() and not self._steps:
+            self.done.set()
 
 
 class Tasks:
@@ -130,33 +114,21 @@ class Tasks:
 class Cancelled:
     """An event that is set once the work must stop: after a loss, a yield request, a failed check or a shutdown."""
 
-    def __init__(self, term: BaseTerm, call: TaskCall) -> None:
-        self._term, self._call = term, call
+    def __init__(self, term: BaseTerm) -> None:
+        self._term = term
 
     def is_set(self) -> bool:
         """Tells whether the work must stop. Reads the clock."""
-        is_set = self._term.cancel_reason is not None
-        self._set_listening(is_set)
-        return is_set
+        return self._term.cancel_reason is not None
 
     __bool__ = is_set
 
     async def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the work must stop."""
         begun, limit = clock.now(), optional_seconds("timeout", timeout)
-        self._set_listening(True)
-        try:
-            while pause := self._term._pause(begun, limit):
-                await self._term._cancelled.arrived(pause)
-        finally:
-            is_set = self.is_set()
-        return is_set
-
-    def _set_listening(self, is_listening: bool) -> None:
-        # Other threads have no event loop.
-        with suppress(RuntimeError):
-            if asyncio.current_task() is self._call.task:
-                self._call.is_listening = is_listening
+        while pause := self._term._pause(begun, limit):
+            await self._term._cancelled.arrived(pause)
+        return self.is_set()
 
 
 class Term(BaseTerm):
@@ -168,8 +140,9 @@ class Term(BaseTerm):
 
     @property
     def cancelled(self) -> Cancelled:
-        """Returns the event that tells the work to return. Work that does not notice it is cancelled as a task."""
-        return Cancelled(self, self._call)
+        """Returns the event that tells the work to return. Work that never uses it is cancelled as a task."""
+        self._call.is_listening = True
+        return Cancelled(self)
 
     async def publish(self, data: str | bytes) -> None:
         """Replaces the data that others see, at most 4 KiB, and keeps the token. Raises LeaseLost after a loss."""

@@ -1,5 +1,6 @@
 package dev.tenure;
 
+import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
@@ -58,10 +59,9 @@ public final class Election {
      * on a new daemon thread for each {@link Term}, and campaigns again after a loss, a yield or a failed health check.
      * It also returns if the work returns without being cancelled.
      *
-     * <p>The lease is released only after the work has returned, or has passed on its cancellation as an
-     * InterruptedException or a LeaseLostException of this term. After any other exception, or one that follows the
-     * second interrupt of slow work, it is left to expire. By default, it is renewed every 2/15 of the duration, and a
-     * leader that cannot renew has a third of it to stop.
+     * <p>The lease is released only after the work has returned. After any exception it is left to expire, although
+     * the InterruptedException or LeaseLostException of a cancelled term does not fail the call. By default, the lease
+     * is renewed every 2/15 of the duration, and a leader that cannot renew has a third of it to stop.
      *
      * @throws E what the work throws. After a loss, a yield or a failed health check, an exception is only logged.
      * @throws StillRunningException if cancelled work has not stopped in time. End the process.
@@ -72,8 +72,10 @@ public final class Election {
     public <E extends Exception> void runUntil(CompletionStage<?> shutdown, Term.Work<E> work)
             throws E, InterruptedException {
         ElectionRun run = newRun(work);
-        RunSignals signals = run.signals;
-        Arguments.required("shutdown", shutdown).whenComplete((value, failure) -> signals.requestShutdown());
+        // A stage that outlives many calls keeps each of their listeners, so these must not keep the runs.
+        var signals = new WeakReference<>(run.signals);
+        Arguments.required("shutdown", shutdown).whenComplete(
+                (value, failure) -> Optional.ofNullable(signals.get()).ifPresent(RunSignals::requestShutdown));
         run.begin();
         try {
             run.<E>runOrThrow();

@@ -22,6 +22,7 @@ final class ElectionRun {
     private final LeaderNotifier notifier;
     private volatile TermDriver driver;
     /** The release of the newest place or grant that was given up. */
+    private volatile Thread stoppedCallback;
     private CompletableFuture<Void> withdrawn = CompletableFuture.completedFuture(null);
 
     ElectionRun(Acquire acquire, RunSettings settings, Candidacy candidacy, Term.Work<?> work) {
@@ -87,7 +88,7 @@ final class ElectionRun {
     /** Returns whether a thread would wait for itself if it waited for the end of this run. */
     boolean dependsOn(Thread thread) {
         TermDriver current = driver;
-        return signals.isSupervisor(thread) || current != null && current.isWorker(thread);
+        return signals.isSupervisor(thread) || thread == stoppedCallback || current != null && current.isWorker(thread);
     }
 
     /** Returns the time after a shutdown within which the run ends, unless a callback blocks. */
@@ -183,7 +184,7 @@ final class ElectionRun {
     /** A failed allocation here must not turn the end of the run into another campaign. */
     private Outcome afterTerm(Then then, Lease lease) {
         if (settings.onStopped != null) {
-            Log.runCallback(ON_STOPPED, settings.onStopped);
+            callOnStopped();
         }
         while (true) {
             try {
@@ -191,6 +192,25 @@ final class ElectionRun {
             } catch (OutOfMemoryError full) {
                 Waits.pause(Waits.AFTER_ERROR);
             }
+        }
+    }
+
+    /** Waits for the callback for as long as work has to stop, because it may need a lock that stuck work holds. */
+    private void callOnStopped() {
+        try {
+            Thread callback = new Thread(() -> Log.runCallback(ON_STOPPED, settings.onStopped), "tenure-stopped");
+            callback.setDaemon(true);
+            stoppedCallback = callback;
+            callback.start();
+            if (!Waits.until(() -> !callback.isAlive(), Clock.now() + settings.terms.stopBefore())) {
+                Log.warn("onStopped of the election " + name() + " has not returned in time, and is no longer awaited");
+            }
+        } catch (OutOfMemoryError noThread) {
+            if (stoppedCallback == null || stoppedCallback.getState() == Thread.State.NEW) {
+                Log.runCallback(ON_STOPPED, settings.onStopped);
+            }
+        } finally {
+            stoppedCallback = null;
         }
     }
 

@@ -7,6 +7,7 @@ import java.net.InetAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Locale;
 import java.util.Map;
 
 /** The settings of a {@link Heartbeat}, made by {@link Client#heartbeat}. The defaults are those of the kubelet. */
@@ -21,7 +22,7 @@ public final class HeartbeatBuilder {
     private Duration renewEvery;
 
     HeartbeatBuilder(Client client, String node) {
-        String name = required("node", node).isEmpty() ? hostName() : node;
+        String name = required("node", node).isEmpty() ? hostName().toLowerCase(Locale.ROOT) : node;
         lease = client.lease(name).holder(name).duration(Duration.ofSeconds(40));
     }
 

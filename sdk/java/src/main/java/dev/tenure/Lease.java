@@ -227,6 +227,13 @@ public final class Lease implements AutoCloseable {
         }
     }
 
+    /** Throws if closing the client has ended this run before its completion: its work may have returned for that. */
+    void checkNotCutShort() {
+        if (!completed && "RELEASED".equals(hold.ended.getNow(null))) {
+            check();
+        }
+    }
+
     /** Sends the next due time of a run that was completed before its work, as far as the cluster answers. */
     void sendNextDue() {
         boolean interrupted = Thread.interrupted();

@@ -58,6 +58,7 @@ record Once(Acquire request, boolean atMostOnce) {
                 }
                 throw failure;
             }
+            run.checkNotCutShort();
             // The work is done, so an interrupt that it has left must not cause a second run.
             boolean interrupted = Thread.interrupted();
             try {

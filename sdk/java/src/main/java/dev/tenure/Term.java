@@ -60,7 +60,10 @@ public final class Term {
         return lease.token();
     }
 
-    /** Reads the clock, and returns whether the work must stop. Call it before each step. */
+    /**
+     * Reads the clock, and returns whether the work must stop. Call it before each step. On the work's thread, a result
+     * of true clears the interrupt of the cancellation, so that the cleanup can make blocking calls.
+     */
     public boolean isCancelled() {
         if (!refresh()) {
             return false;
@@ -68,6 +71,7 @@ public final class Term {
         if (Thread.currentThread() == worker) {
             // The interrupt must not arrive later, in the middle of the cleanup.
             interruptOnce();
+            Thread.interrupted();
         }
         return true;
     }
@@ -91,8 +95,7 @@ public final class Term {
     }
 
     /**
-     * Waits at most for this time, and returns whether the term is cancelled. On the work's thread, it clears the
-     * interrupt of the cancellation, so that the cleanup can make blocking calls.
+     * Waits at most for this time, and returns whether the term is cancelled, as {@link #isCancelled} does.
      *
      * @throws InterruptedException if the thread is interrupted while the term is not cancelled
      */
@@ -118,9 +121,6 @@ public final class Term {
                     throw interrupted;
                 }
             }
-        }
-        if (isWorker) {
-            Thread.interrupted();
         }
         return true;
     }

@@ -21,6 +21,8 @@ final class TermDriver {
     private final Runnable firstInterrupt;
     private final Runnable secondInterrupt;
     private RunningWork running;
+    private long cancelledAt;
+    private boolean isInterruptedAgain;
     // The worker writes these before it marks the work as ended.
     private boolean hasReturned;
     private Throwable thrown;
@@ -134,9 +136,9 @@ final class TermDriver {
         } else if (hasEnded) {
             Throwable failure = failure();
             WorkEnd result = failure == null ? WorkEnd.OK : failure instanceof Error ? WorkEnd.FATAL : WorkEnd.ERROR;
-            // The second interrupt may have ended a wait for threads that still work.
-            boolean wasAborted = thrown != null && policy.state() == TermPolicy.State.ABORTED;
-            return policy.onEnd(result, failure == null && !wasAborted);
+            // Even an interrupt may have ended a wait for threads that still work, so no exception is a clean end.
+            // Neither is a return after the second interrupt, which has cut the cleanup short.
+            return policy.onEnd(result, thrown == null && !isInterruptedAgain);
         }
         action = policy.onTimer(now);
         if (action == Action.NONE) {
@@ -161,9 +163,12 @@ final class TermDriver {
 
     private void carryOut(Action action) {
         if (action == Action.CANCEL) {
+            cancelledAt = Clock.now();
             term.refresh();
             Threads.startOrRun(firstInterrupt);
-        } else if (action == Action.ABORT) {
+        } else if (action == Action.ABORT && Clock.now() - cancelledAt >= lease.hold.terms.stopBefore() / 2) {
+            // After a pause the abort follows the cancellation at once, when it would only disturb the cleanup.
+            isInterruptedAgain = true;
             Threads.startOrRun(secondInterrupt);
             warnOfAbort();
         }
@@ -183,7 +188,12 @@ final class TermDriver {
         if (policy.then() == Then.STILL_RUNNING) {
             running.giveUp();
         } else if (!policy.releases()) {
+            boolean wasHeld = lease.hold.remaining(Clock.now()) > 0;
             lease.expire();
+            if (wasHeld && thrown instanceof InterruptedException) {
+                Log.warn("the work of the election " + Json.write(lease.name()) + " threw InterruptedException, so its"
+                        + " lease expires; for a quick handover, catch it and return when all work has stopped");
+            }
         } else if (hasReturned) {
             lease.noteSuccess();
         }

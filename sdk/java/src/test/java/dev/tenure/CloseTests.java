@@ -58,7 +58,9 @@ final class CloseTests {
             equal(List.of(state(name), logged(name)), List.of("FREE", 0L));
         }
         equal(((LeaseLostException) failure(run)).reason(), "RELEASED");
-        job.get();
+        // The job may have returned because it was told to stop, so another process must be able to repeat it.
+        equal(((LeaseLostException) failure(job)).reason(), "RELEASED");
+        equal(client().lease("close-job").runOnce(Instant.ofEpochSecond(1), lease -> {}), true);
         until.get();
     }
 

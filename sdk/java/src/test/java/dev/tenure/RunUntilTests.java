@@ -97,7 +97,7 @@ final class RunUntilTests {
             caller.interrupt();
             try {
                 Thread.sleep(Long.MAX_VALUE);
-            } finally {
+            } catch (InterruptedException cancelled) {
                 Thread.sleep(200);
                 cleanups.incrementAndGet();
             }
@@ -193,6 +193,29 @@ final class RunUntilTests {
         gate.release();
         later.get();
         election.checkHealth();
+    }
+
+    public static void anInterruptedWaitIsNoProofThatTheWorkHasStopped() throws Exception {
+        var shutdown = new CompletableFuture<Void>();
+        client().lease("until-join").duration(LONG).election().runUntil(shutdown, term -> {
+            shutdown.complete(null);
+            // This stands for a wait for threads that still work.
+            Thread.sleep(Long.MAX_VALUE);
+        });
+        equal(state("until-join"), "HELD");
+    }
+
+    public static void aCheckLeavesNoInterruptAndAHungOnStoppedNoWait() throws Exception {
+        var shutdown = new CompletableFuture<Void>();
+        var hung = new Semaphore(0);
+        client().lease("until-hung").duration(LONG).stopBefore(SHORT.dividedBy(3)).election()
+                .onStopped(hung::acquireUninterruptibly).runUntil(shutdown, term -> {
+                    shutdown.complete(null);
+                    equal(term.isCancelled(), true);
+                    Thread.sleep(100);
+                });
+        equal(state("until-hung"), "FREE");
+        hung.release();
     }
 
     public static void aCleanupThatIsInterruptedAgainLetsTheLeaseExpire() throws Exception {
