@@ -1,3 +1,5 @@
+//! Campaigns, and leads until SIGTERM or Ctrl-C. Start it twice.
+
 use std::time::Duration;
 
 use tenure_client::{Client, Term, WorkResult};

@@ -106,8 +106,9 @@ async fn nodes_example_shows_the_heartbeat_example_come_and_go() -> anyhow::Resu
 async fn election_of_the_manual_is_the_scheduler_example_and_hands_over_at_sigterm() -> anyhow::Result<()> {
     let read = |file: &str| std::fs::read_to_string(binaries::repository().join(file));
     let source = read("client/examples/scheduler.rs")?;
+    let program = source.split_once("\n\n").context("no comment")?.1;
     for page in ["README.md", "client/README.md", "docs/tutorial.md", "docs/leader-election.md"] {
-        ensure!(read(page)?.contains(&source), "{page} does not show client/examples/scheduler.rs");
+        ensure!(read(page)?.contains(program), "{page} does not show client/examples/scheduler.rs");
     }
     let cluster = Cluster::one("examples-scheduler").await?;
     let mut first = start(&cluster, "scheduler", &[])?;
