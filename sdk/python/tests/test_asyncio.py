@@ -25,7 +25,9 @@ def test_each_class_has_the_methods_of_its_twin(name):
         found = inspect.getmembers(getattr(module, name), inspect.isfunction)
         return {key: list(inspect.signature(method).parameters) for key, method in found if key[0] != "_"}
 
-    assert methods(tenure.aio) == methods(tenure)
+    # Work on a thread can simply block.
+    only_asyncio = {"to_thread": ["self", "step", "args", "kwargs"]} if name == "Term" else {}
+    assert methods(tenure.aio) == {**methods(tenure), **only_asyncio}
 
 
 def test_a_block_is_cancelled_before_the_next_holder_begins(run, cluster, connect, pool):
