@@ -80,7 +80,7 @@ pub(super) enum Action {
     },
 }
 
-/// What `run_until` does after a term.
+/// Tells `run_until` what to do after a term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Then {
     Campaign,
@@ -90,7 +90,7 @@ pub(super) enum Then {
     StillRunning,
 }
 
-/// Why the work was cancelled. If there are several reasons, the last variant wins.
+/// Tells why the work was cancelled. If there are several reasons, the last variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
     Yield,

@@ -52,3 +52,16 @@ class BaseTerm:
     def _publish(self, data: str | bytes) -> Job[None]:
         self.check()
         return Job.call(self._session, self._session.keepalive.publish(self._hold, as_bytes(data)))
+
+
+class BaseCancelled:
+    """The signal that the work must stop."""
+
+    def __init__(self, term: BaseTerm) -> None:
+        self._term = term
+
+    def is_set(self) -> bool:
+        """Tells whether the work must stop. Reads the clock."""
+        return self._term.cancel_reason is not None
+
+    __bool__ = is_set

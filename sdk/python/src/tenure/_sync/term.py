@@ -11,7 +11,7 @@ from .._core.threads import start_callback
 from .._durations import Timespan, optional_seconds
 from .._election.calls import Call
 from .._election.run import Run
-from .._election.term import BaseTerm
+from .._election.term import BaseCancelled, BaseTerm
 from .._lazy import finished
 
 # The seconds between two looks at the shutdown event. Waiting for it would take a lock that a signal handler needs.
@@ -25,17 +25,8 @@ class ShutdownEvent(Protocol):
         """Tells whether the application wants to end."""
 
 
-class Cancelled:
+class Cancelled(BaseCancelled):
     """An event that is set once the work must stop: after a loss, a yield request, a failed check or a shutdown."""
-
-    def __init__(self, term: BaseTerm) -> None:
-        self._term = term
-
-    def is_set(self) -> bool:
-        """Tells whether the work must stop. Reads the clock."""
-        return self._term.cancel_reason is not None
-
-    __bool__ = is_set
 
     def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the work must stop."""

@@ -17,7 +17,7 @@ from .._core.session import Session
 from .._durations import Timespan, optional_seconds
 from .._election.calls import Call
 from .._election.run import Run
-from .._election.term import BaseTerm
+from .._election.term import BaseCancelled, BaseTerm
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -111,17 +111,8 @@ class Tasks:
         return call
 
 
-class Cancelled:
+class Cancelled(BaseCancelled):
     """An event that is set once the work must stop: after a loss, a yield request, a failed check or a shutdown."""
-
-    def __init__(self, term: BaseTerm) -> None:
-        self._term = term
-
-    def is_set(self) -> bool:
-        """Tells whether the work must stop. Reads the clock."""
-        return self._term.cancel_reason is not None
-
-    __bool__ = is_set
 
     async def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the work must stop."""
