@@ -30,6 +30,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".tenure.v1.Lease.results")
         .boxed(".tenure.v1.Lease.job")
         .boxed(".tenure.v1.Hold.ending")
+        .boxed(".tenure.v1.Ending.yield_request")
+        .boxed(".tenure.v1.Ending.revocation")
+        .boxed(".tenure.v1.Ending.outage")
         .boxed(".tenure.peer.v1.Release.report")
         .bytes(".tenure.peer.v1")
         .compile_fds(all)?;

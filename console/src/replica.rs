@@ -73,6 +73,11 @@ pub trait Replica: Send + Sync {
         let (holds, facts) = self.history_with_facts(key, limit).await;
         (holds, facts, Vec::new())
     }
+    /// Explains the ended holds among the newest `limit` holds of a lease, newest first, as `tenure why` does.
+    #[doc(hidden)]
+    async fn explanations(&self, _key: &LeaseKey, _limit: usize) -> Vec<v1::ExplainResponse> {
+        Vec::new()
+    }
     /// Returns the same as [`Self::changes`], with what is known of the work.
     #[doc(hidden)]
     fn change_views(&self) -> Vec<EventView> {

@@ -185,6 +185,11 @@ fn set(message: &mut DynamicMessage, field: &FieldDescriptor, text: &str) -> Res
             let value = values.get_value_by_name(text).map(|value| Value::EnumNumber(value.number()));
             (value, format!("one of {}", names.join(", ")))
         }
+        Kind::Message(kind) if kind.full_name() == "google.protobuf.Timestamp" => {
+            // A query turns the plus sign of an offset into a space.
+            let time = DynamicMessage::deserialize(kind, serde_json::Value::from(text.replace(' ', "+")));
+            (time.ok().map(Value::Message), "a time such as 2027-01-04T03:12:00Z".into())
+        }
         _ => (Some(Value::String(text.to_owned())), String::new()),
     };
     let name = field.json_name();

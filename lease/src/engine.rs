@@ -194,6 +194,20 @@ pub struct Applied {
     pub notices: Vec<Notice>,
     pub more_expiries: bool,
     pub first_expired: Option<LeaseTime>,
+    /// The holds that ended, in order of revision. The table keeps none of these details.
+    pub closed: Vec<ClosedHold>,
+    /// The tokens that were asked to yield because of a waiter's priority, each with that waiter's holder name.
+    pub preemptions: Vec<(u64, Arc<str>)>,
+}
+
+/// The state of a hold just before it ended.
+#[derive(Clone, Copy, Debug)]
+pub struct ClosedHold {
+    pub token: u64,
+    pub end_revision: u64,
+    pub renew_time: UnixMillis,
+    pub duration_ms: u32,
+    pub was_asked_to_yield: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -44,8 +44,10 @@ const FORMAT_WITH_WORK: u32 = 6;
 const FORMAT_WITH_ACCOUNTS: u32 = 7;
 /// The format of tables that have provisional accounts and the pauses of deleted jobs.
 const FORMAT_WITH_RELAXED_JOBS: u32 = 8;
+/// The format of tables of cluster version 11. Its layout is that of format 8, but earlier releases must not load it.
+const FORMAT_OF_VERSION_11: u32 = 9;
 /// The newest format.
-const FORMAT: u32 = FORMAT_WITH_RELAXED_JOBS;
+const FORMAT: u32 = FORMAT_OF_VERSION_11;
 /// The mark that follows the table, and again the additions. Without it, a file that lost its end could be read as a
 /// smaller table.
 const END: u32 = 0x454e_4454;
@@ -60,7 +62,8 @@ const fn format_of(version: u32) -> u32 {
         7 => FORMAT_WITH_TERMS,
         8 => FORMAT_WITH_WORK,
         9 => FORMAT_WITH_ACCOUNTS,
-        10.. => FORMAT,
+        10 => FORMAT_WITH_RELAXED_JOBS,
+        11.. => FORMAT,
     }
 }
 

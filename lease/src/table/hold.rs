@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     EndReason, EventKind, Hold, HoldFacts, Labels, LeaseKey, LeaseTime, WaiterId,
-    engine::{LeaseView, NoticeKind},
+    engine::{ClosedHold, LeaseView, NoticeKind},
 };
 
 /// The time within which the holder must renew a grant from the queue for the first time, and thereby claim it.
@@ -168,7 +168,7 @@ impl LeaseTable {
         slot: Slot,
         grant: &mut Grant,
         revision: u64,
-        context: &ApplyContext,
+        context: &mut ApplyContext,
     ) -> Option<Hold> {
         let (hot, before) = (*self.slots.hot(slot), self.slots.cold(slot).rare());
         (grant.yield_at, grant.bid.is_successor) = (before.yield_at, before.bid.is_successor);
@@ -243,10 +243,23 @@ impl LeaseTable {
 
     /// Ends the hold as the change `revision`, and remembers its request. The caller then grants the lease again or
     /// records that it is free.
-    pub(super) fn close_hold(&mut self, slot: Slot, reason: EndReason, revision: u64, context: &ApplyContext) -> Hold {
+    pub(super) fn close_hold(
+        &mut self,
+        slot: Slot,
+        reason: EndReason,
+        revision: u64,
+        context: &mut ApplyContext,
+    ) -> Hold {
         let hot = *self.slots.hot(slot);
         let hold = view::present_hold(&hot, self.slots.cold(slot)).expect("only a held lease has a hold to end");
         let hold = Hold { end_time: Some(context.wall), end_reason: Some(reason), end_revision: revision, ..hold };
+        context.applied.closed.push(ClosedHold {
+            token: hot.token,
+            end_revision: revision,
+            renew_time: hot.renew_time,
+            duration_ms: hot.duration_ms,
+            was_asked_to_yield: hot.mark == Mark::Yields,
+        });
         self.remember_hold(slot, &hold);
         self.end_work(slot, reason, context);
         // The holds of a group change the number of leases that count.

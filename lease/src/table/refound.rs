@@ -56,13 +56,13 @@ impl LeaseTable {
             let longest_of_holders = subleases.iter().chain([&slot]).map(|slot| self.promised_ms(*slot)).max();
             for sublease in subleases {
                 let revision = self.next_revision();
-                let hold = self.close_hold(sublease, EndReason::Revoked, revision, &context);
+                let hold = self.close_hold(sublease, EndReason::Revoked, revision, &mut context);
                 self.settle(sublease, Some(Ending { hold, expired: false }), &mut context);
             }
             if hot.held && quarantines(&self.slots.cold(slot).namespace) {
                 let duration_ms = longest_of_holders.unwrap_or(0).max(longest_of_waiters);
                 let revision = self.next_revision();
-                let ended = self.close_hold(slot, EndReason::Revoked, revision, &context);
+                let ended = self.close_hold(slot, EndReason::Revoked, revision, &mut context);
                 let grant = Grant::without_request(Some(principal.clone()), holder.clone(), duration_ms, revision);
                 self.has_principals = true;
                 self.grant(slot, grant, revision, Some(ended), &mut context);

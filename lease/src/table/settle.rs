@@ -121,6 +121,9 @@ impl LeaseTable {
             }
             Step::Preempt => {
                 self.counts.preemptions += 1;
+                if let Some((_, waiter)) = self.first_attached(slot) {
+                    context.applied.preemptions.push((self.slots.hot(slot).token, waiter.holder.clone()));
+                }
                 self.begin_yield(slot, None, context);
             }
             Step::Shard(step) => self.take_shard_step(slot, step, context),

@@ -12,7 +12,7 @@ use tenure_lease::{
 use tenure_proto::v1::{self, cluster_service_server::ClusterService as _};
 use tonic::{Request, Status, metadata::MetadataMap};
 
-use super::grpc::{Service, cluster::Cluster, jobs, read, status, write};
+use super::grpc::{Service, cluster::Cluster, history, jobs, status, write};
 use crate::{
     api::access::{Need, Permissions, Verb},
     config::{ConsoleMode, Security, TlsMode, TlsSettings},
@@ -128,10 +128,13 @@ impl Replica for ConsoleReplica {
     }
 
     async fn history_with_notes(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>, Vec<HoldNote>) {
-        read::known_holds(&self.service, key, limit)
-            .await
-            .map(|known| (known.holds, known.facts, known.notes))
-            .unwrap_or_default()
+        let holds = history::known_holds(&self.service, key, limit).await.map(|known| known.holds);
+        holds.into_iter().flatten().map(|known| (known.hold, known.facts, known.note)).collect()
+    }
+
+    async fn explanations(&self, key: &LeaseKey, limit: usize) -> Vec<v1::ExplainResponse> {
+        let known = history::known_holds(&self.service, key, limit).await;
+        known.map(|known| history::explain_all(&self.service, key, &known)).unwrap_or_default()
     }
 
     fn hold_facts(&self, key: &LeaseKey, holds: &[Hold]) -> Vec<HoldFacts> {

@@ -123,7 +123,9 @@ pub(super) fn entry(path: &str) -> Entry {
             | Method::LeaseWatch
             | Method::LeasePut
             | Method::LeaseDelete
-            | Method::LeaseHistory,
+            | Method::LeaseHistory
+            | Method::LeaseExplain
+            | Method::LeaseListEnded,
         ) => Entry::ByMessage,
         Some(Method::ClusterStatus) => Entry::Needs(Verb::Status),
         Some(

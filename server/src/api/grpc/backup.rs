@@ -27,7 +27,11 @@ pub(super) type Responses = BoxStream<'static, Result<BackupResponse, Status>>;
 pub(super) async fn backup(service: Arc<Service>, request: Request<BackupRequest>) -> Result<Responses, Status> {
     let (parts, permissions) = (&service.parts, permissions_of(&request));
     if !request.get_ref().stale {
-        parts.reads.barrier(call_timeout(request.metadata())).await.map_err(|error| status::read(&error))?;
+        parts
+            .reads
+            .barrier(call_timeout(request.metadata()))
+            .await
+            .map_err(|error| status::suggest_stale(status::read(&error)))?;
     }
     let busy = |_| status::TOO_MANY_CALLS.status("this replica is sending another backup, and sends one at a time");
     let permit = Arc::clone(&service.backups).try_acquire_owned().map_err(busy)?;

@@ -102,6 +102,7 @@ impl Service {
         request: Request<T>,
         convert: impl FnOnce(T) -> Result<C, Status>,
     ) -> Result<ChangeCall<C>, Status> {
+        let caller = request.extensions().get::<Caller>().cloned();
         let Call { request, timeout, router, permissions, .. } = self.begin(request)?;
         let audited = permissions.are_audited().then(|| {
             let Need { verb, namespace, name, .. } = request.need();
@@ -113,7 +114,7 @@ impl Service {
                 permissions.record_refusal(&need, invalid.message());
             }
         })?;
-        Ok(ChangeCall { command, by: Author { permissions, router }, timeout })
+        Ok(ChangeCall { command, by: Author { permissions, router, caller }, timeout })
     }
 
     /// Returns the router for the commands of a caller, and the source by which the caller's work is counted.
@@ -248,5 +249,17 @@ impl Guarded for v1::WatchRequest {
 impl Guarded for v1::HistoryRequest {
     fn check(&self, permissions: &Permissions) -> Result<(), Status> {
         permissions.check(&of_lease(Verb::History, &self.namespace, &self.name))
+    }
+}
+
+impl Guarded for v1::ExplainRequest {
+    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
+        permissions.check(&of_lease(Verb::History, &self.namespace, &self.name))
+    }
+}
+
+impl Guarded for v1::ListEndedRequest {
+    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
+        permissions.check(&of_scope(Verb::History, self.all_namespaces, &self.namespace, ""))
     }
 }

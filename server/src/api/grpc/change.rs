@@ -20,8 +20,9 @@ use super::{
 };
 use crate::{
     api::access::{Need, Permissions, Verb},
+    ports::admission::Caller,
     replica::write::{Router, SubmitError, rules},
-    storage::wire::{nature::Nature, outcome::refusal_from_wire},
+    storage::wire::{format::WITH_REPORTS, nature::Nature, outcome::refusal_from_wire},
 };
 
 /// The reason in the audit for a caller that has tried to use the hold of another.
@@ -32,6 +33,8 @@ pub(super) const HOLD_OF_ANOTHER: &str = "the hold belongs to another user";
 pub(crate) struct Author {
     pub(crate) permissions: Permissions,
     pub(crate) router: Router,
+    /// The connection, whose address the history records for a revocation or a yield request.
+    pub(crate) caller: Option<Caller>,
 }
 
 /// A change that a caller asks for.
@@ -82,9 +85,13 @@ impl Service {
     pub(crate) async fn change(
         &self,
         by: &Author,
-        change: Change<'_>,
+        mut change: Change<'_>,
         timeout: Duration,
     ) -> Result<Outcome, NoOutcome> {
+        if interrupts_holder(&change.command) && self.parts.router.uses_version(WITH_REPORTS) {
+            let address = by.caller.as_ref().and_then(Caller::source).map(|source| source.to_string());
+            change.command.client_address = address.unwrap_or_default();
+        }
         let partner = self.partner_with_hold(&by.permissions, &change.command);
         self.admit(&by.permissions, &change, partner.is_some())?;
         if change.dry_run {
@@ -209,6 +216,10 @@ impl<'a> Needs<'a> {
         };
         given.iter().chain(derived.iter().flatten())
     }
+}
+
+const fn interrupts_holder(command: &Command) -> bool {
+    matches!(command.kind, Some(Kind::Revoke(_) | Kind::Yield(_) | Kind::Delete(peer::Delete { force: true, .. })))
 }
 
 fn hold_change(command: &Command) -> Option<&Hold> {

@@ -2,14 +2,14 @@
 //! themselves are in `replica/write/rules.rs`. Each check records a violation and returns a usable value all the same, so that
 //! one answer names every violation.
 
-use tenure_lease::{COUNTER_END, quoted};
+use tenure_lease::{COUNTER_END, UnixMillis, quoted};
 use tenure_proto::peer::v1 as peer;
 use tonic::Status;
 use tonic_types::FieldViolation;
 
 use super::status;
-use crate::config::ServiceLimits;
 pub(super) use crate::replica::write::rules::Violations;
+use crate::{config::ServiceLimits, storage::wire::public::timestamp_ms};
 
 pub(super) const DEFAULT_NAMESPACE: &str = "default";
 
@@ -54,6 +54,15 @@ impl Violations {
             self.duration(field, ms, limits);
             0
         })
+    }
+
+    /// Converts an optional timestamp.
+    pub(super) fn time(&mut self, field: &str, given: Option<prost_types::Timestamp>) -> Option<UnixMillis> {
+        let ms = timestamp_ms(given);
+        if ms.is_none() && given.is_some() {
+            self.add(field, format!("{field} must be a time after 1970, for example \"2027-01-04T03:12:00Z\""));
+        }
+        ms.map(UnixMillis)
     }
 
     pub(super) fn selector(&mut self, text: &str) -> tenure_lease::Selector {

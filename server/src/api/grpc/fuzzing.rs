@@ -14,7 +14,7 @@ use super::{pages, validate};
 use crate::config::ServiceLimits;
 
 /// The requests that [`request`] can decode; an index into this list selects one.
-pub const REQUESTS: [&str; 15] = [
+pub const REQUESTS: [&str; 17] = [
     "AcquireRequest",
     "RenewRequest",
     "ReleaseRequest",
@@ -30,6 +30,8 @@ pub const REQUESTS: [&str; 15] = [
     "YieldRequest",
     "CompleteRequest",
     "UpdateJobRequest",
+    "ExplainRequest",
+    "ListEndedRequest",
 ];
 
 /// The wall clock against which due times are checked, in milliseconds since 1970.
@@ -69,7 +71,9 @@ pub fn request(kind: usize, bytes: &[u8]) -> Option<Result<Checked, Status>> {
         11 => checked(bytes, |request| command(validate::revoke(request), Kind::Revoke)),
         12 => checked(bytes, |request| command(validate::ask_to_yield(request), Kind::Yield)),
         13 => checked(bytes, |request| command(validate::complete(request), Kind::Complete)),
-        _ => checked(bytes, |request| command(validate::update_job(request, &limits), Kind::UpdateJob)),
+        14 => checked(bytes, |request| command(validate::update_job(request, &limits), Kind::UpdateJob)),
+        15 => checked(bytes, |request| read(validate::explain(request))),
+        _ => checked(bytes, |request| read(validate::list_ended(request))),
     }
 }
 

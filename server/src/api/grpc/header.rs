@@ -1,6 +1,6 @@
 //! The header of every answer, and conversions to the wire that only this API needs.
 
-use tenure_lease::{Hold, HoldFacts, UnixMillis, engine::HoldNote};
+use tenure_lease::UnixMillis;
 use tenure_proto::v1;
 
 use crate::{
@@ -32,24 +32,6 @@ impl Headers {
             served_by: self.identity.node_id(),
             raft_leader_address: raft_leader.map(|member| member.node.client_address.clone()).unwrap_or_default(),
         })
-    }
-}
-
-pub(super) fn hold_to_wire(hold: &Hold, facts: HoldFacts, note: &HoldNote) -> v1::Hold {
-    v1::Hold {
-        holder: hold.holder.as_ref().to_owned(),
-        principal: hold.principal.as_deref().unwrap_or_default().to_owned(),
-        token: hold.token,
-        acquire_time: Some(timestamp_to_wire(hold.acquire_time)),
-        end_time: hold.end_time.map(timestamp_to_wire),
-        end_reason: hold.end_reason.map_or(0, hold_end_to_wire),
-        end_revision: hold.end_revision,
-        due_time: facts.due_time.map(timestamp_to_wire),
-        done: facts.is_done || note.is_done,
-        result: note.result.as_deref().map(result_to_wire),
-        attempt: note.attempt,
-        request: note.request,
-        renew_time: facts.renew_time.map(timestamp_to_wire),
     }
 }
 

@@ -52,7 +52,7 @@ impl Service {
 
     /// Returns the time by which the states of jobs are judged.
     pub(super) fn wall(&self) -> Option<UnixMillis> {
-        Some(UnixMillis(self.parts.members.majority_unix_ms()))
+        Some(self.now())
     }
 }
 

@@ -6,7 +6,7 @@ use futures::stream::BoxStream;
 use tenure_proto::v1::{self, lease_service_server::LeaseService};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Service, acquire, heartbeats, jobs, read, renew, watch, write};
+use super::{Service, acquire, heartbeats, history, jobs, read, renew, status, watch, write};
 use crate::ports::admission::Caller;
 
 pub(super) struct Leases(pub(super) Arc<Service>);
@@ -61,11 +61,11 @@ impl LeaseService for Leases {
     }
 
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
-        read::get(&self.0, request).await.map(Response::new)
+        read::get(&self.0, request).await.map(Response::new).map_err(status::suggest_stale)
     }
 
     async fn list(&self, request: Request<v1::ListRequest>) -> Result<Response<v1::ListResponse>, Status> {
-        read::list(&self.0, request).await.map(Response::new)
+        read::list(&self.0, request).await.map(Response::new).map_err(status::suggest_stale)
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
@@ -81,6 +81,17 @@ impl LeaseService for Leases {
     }
 
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
-        read::history(&self.0, request).await.map(Response::new)
+        history::history(&self.0, request).await.map(Response::new)
+    }
+
+    async fn explain(&self, request: Request<v1::ExplainRequest>) -> Result<Response<v1::ExplainResponse>, Status> {
+        history::explain(&self.0, request).await.map(Response::new)
+    }
+
+    async fn list_ended(
+        &self,
+        request: Request<v1::ListEndedRequest>,
+    ) -> Result<Response<v1::ListEndedResponse>, Status> {
+        history::list_ended(&self.0, request).await.map(Response::new)
     }
 }

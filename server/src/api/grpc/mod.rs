@@ -13,6 +13,7 @@ pub(crate) mod fuzzing;
 mod header;
 mod health;
 mod heartbeats;
+pub(super) mod history;
 mod holder_data;
 mod in_order;
 pub(super) mod jobs;
@@ -25,9 +26,10 @@ pub(super) mod old_sdks;
 mod pages;
 mod queued;
 mod random_ids;
-pub(super) mod read;
+mod read;
 mod remote_pages;
 mod renew;
+mod reports;
 mod routine;
 mod single_flight;
 pub(crate) mod status;
@@ -155,6 +157,11 @@ impl Service {
 
     fn header_at_least(&self, revision: u64) -> Option<tenure_proto::v1::ResponseHeader> {
         self.headers.at(self.parts.applied_state.progress().revision.max(revision))
+    }
+
+    /// Returns the time by the wall clocks of most replicas.
+    fn now(&self) -> tenure_lease::UnixMillis {
+        tenure_lease::UnixMillis(self.parts.members.majority_unix_ms())
     }
 
     /// Waits until this replica serves no streams any more. Returns the status that ends them.

@@ -111,7 +111,11 @@ fn answer(
         }
         let (mut results, renew_within) = results(outcome, lost);
         if !data.is_empty() {
-            let publisher = holder_data::Publisher { service: &service, by: &Author { permissions, router }, timeout };
+            let publisher = holder_data::Publisher {
+                service: &service,
+                by: &Author { permissions, router, caller: None },
+                timeout,
+            };
             // The box keeps the future of every other renewal small.
             Box::pin(publisher.publish_all(data, &mut results)).await;
         }

@@ -74,8 +74,16 @@ pub(crate) fn shutting_down() -> Status {
 /// Rejects a call, or ends a stream, because this replica sheds its clients.
 pub(crate) fn cannot_serve(why: &str) -> Status {
     NO_RAFT_LEADER.status(format!(
-        "not applied: no raft leader could be reached for several seconds ({why}); try another replica, or set stale to read what this one has"
+        "not applied: no raft leader could be reached for several seconds ({why}); try another replica"
     ))
+}
+
+/// Adds the advice to set `stale` to an error about a missing Raft leader. Only for requests that have this field.
+pub(crate) fn suggest_stale(status: Status) -> Status {
+    if status.get_details_error_info().is_none_or(|info| info.reason != NO_RAFT_LEADER.name) {
+        return status;
+    }
+    NO_RAFT_LEADER.status(format!("{}; set stale to read what this replica has", status.message()))
 }
 
 /// Refuses a call, or ends a stream, because this replica was removed.
@@ -124,7 +132,7 @@ pub(crate) fn acquire(error: &SubmitError, request_id: String, minted: bool) -> 
 pub(crate) fn read(error: &ReadError) -> Status {
     match error {
         ReadError::NoLeader(waited) => {
-            NO_RAFT_LEADER.status(format!("no raft leader could be reached within {waited:?}; set stale to be answered from what this replica has"))
+            NO_RAFT_LEADER.status(format!("no raft leader could be reached within {waited:?}"))
         }
         ReadError::Removed => removed(),
         ReadError::Ahead { asked, reached } => REVISION_UNKNOWN.with(

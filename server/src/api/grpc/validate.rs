@@ -3,14 +3,18 @@
 
 use std::sync::Arc;
 
-use tenure_lease::{LeaseKey, Scope, Selector, quoted, split_sublease};
+use tenure_lease::{LeaseKey, Scope, Selector, UnixMillis, quoted, split_sublease};
 use tenure_proto::{
     peer::v1::{self as peer, Command, command::Kind},
     v1,
 };
 use tonic::Status;
 
-use super::fields::{self, Violations};
+use super::{
+    fields::{self, Violations},
+    history::EndedQuery,
+    reports,
+};
 use crate::{
     config::ServiceLimits,
     replica::{
@@ -111,10 +115,11 @@ pub(super) fn renew(request: v1::RenewRequest, limits: &ServiceLimits) -> Result
 
 pub(super) fn release(request: v1::ReleaseRequest) -> Result<peer::Release, Status> {
     let mut violations = Violations::default();
-    let v1::ReleaseRequest { namespace, name, token, request_id, holder, successor, result } = request;
+    let v1::ReleaseRequest { namespace, name, token, request_id, holder, successor, result, report } = request;
     let key = Some(fields::key(namespace, name));
-    let release =
-        peer::Release { key, token, holder, request_id, undelivered: false, successor, result: result.map(shortened) };
+    let result = result.map(shortened);
+    let report = report.filter(|_| token != 0).and_then(reports::bounded);
+    let release = peer::Release { key, token, holder, request_id, undelivered: false, successor, result, report };
     rules::release(&mut violations, &release);
     violations.into_result(release)
 }
@@ -334,6 +339,30 @@ pub(super) fn history(request: v1::HistoryRequest) -> Result<(LeaseKey, usize), 
     violations.any_key("", Some(&key));
     let limit = violations.size("limit", request.limit, DEFAULT_AND_MAX_HISTORY_LIMIT);
     violations.into_result((trusted(key), limit))
+}
+
+pub(super) fn explain(request: v1::ExplainRequest) -> Result<(LeaseKey, Option<UnixMillis>), Status> {
+    let mut violations = Violations::default();
+    let key = fields::key(request.namespace, request.name);
+    violations.any_key("", Some(&key));
+    let at = violations.time("at", request.at);
+    violations.into_result((trusted(key), at))
+}
+
+pub(super) fn list_ended(request: v1::ListEndedRequest) -> Result<EndedQuery, Status> {
+    let mut violations = Violations::default();
+    let scope = scope(&mut violations, request.all_namespaces, request.namespace);
+    let since = violations.time("since", request.since).unwrap_or_default();
+    let until = violations.time("until", request.until);
+    if until.is_some_and(|until| until < since) {
+        violations.add("until", "until must not be before since");
+    }
+    let page_size = violations.size("page_size", request.page_size, DEFAULT_AND_MAX_HISTORY_LIMIT);
+    let resume_at = request.page_token.parse().ok();
+    if resume_at.is_none() && !request.page_token.is_empty() {
+        violations.add("page_token", "page_token must be empty, or the next_page_token of the previous page");
+    }
+    violations.into_result(EndedQuery { scope, since, until, page_size, resume_at })
 }
 
 pub(super) fn add_member(request: v1::AddMemberRequest) -> Result<v1::AddMemberRequest, Status> {

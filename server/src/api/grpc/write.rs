@@ -10,8 +10,8 @@ use tenure_proto::{
 use tonic::{Request, Status};
 use tonic_types::FieldViolation;
 
-use super::{Change, NoOutcome, Service, call::ChangeCall, lease_name, status, validate};
-use crate::storage::wire::outcome::refusal_from_wire;
+use super::{Change, NoOutcome, Service, call::ChangeCall, lease_name, reports, status, validate};
+use crate::storage::wire::{format::WITH_REPORTS, outcome::refusal_from_wire};
 
 /// Returns the outcome of a change, or the error if it has none or was refused. The text names the lease as `lease`
 /// does.
@@ -46,8 +46,11 @@ async fn token_or_present(service: &Service, token: u64, key: &Option<Key>, time
 
 pub(in crate::api) async fn release(
     service: &Service,
-    request: Request<v1::ReleaseRequest>,
+    mut request: Request<v1::ReleaseRequest>,
 ) -> Result<v1::ReleaseResponse, Status> {
+    let report = request.get_mut().report.take().or_else(|| reports::from_header(request.metadata()));
+    // A report neither raises the cluster version nor delays a release, so this does not ask the Raft leader.
+    request.get_mut().report = report.filter(|_| service.parts.router.uses_version(WITH_REPORTS));
     let ChangeCall { mut command, by, timeout } = service.begin_change(request, validate::release)?;
     if command.result.is_some() && !service.has_results(timeout).await? {
         command.result = None;

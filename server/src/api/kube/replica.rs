@@ -99,7 +99,8 @@ impl Store for Replica {
         }
         let is_forwarded = permissions.principal().is_some_and(|principal| principal.front_proxy().is_some());
         let process = is_forwarded.then(|| access::process_of(&request.headers).unwrap_or_default().to_owned());
-        let (by, memory) = (Author { permissions, router }, connection.map(CountedMemory::new));
+        let (by, memory) =
+            (Author { permissions, router, caller: connection.clone() }, connection.map(CountedMemory::new));
         Ok(Caller(Arc::new(Call { by, source, _under_way: under_way, memory, kind, process })))
     }
 

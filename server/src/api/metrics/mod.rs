@@ -1,6 +1,7 @@
 //! The metrics page, in the text format of Prometheus. Most numbers are read from the parts of the replica when the page
-//! is requested, so they cost nothing in between. Only those of `work.rs` have names that clients chose.
+//! is requested, so they cost nothing in between. Only those of `endings.rs` and `work.rs` have names that clients chose.
 
+mod endings;
 mod process;
 mod work;
 
@@ -65,6 +66,7 @@ impl Sources {
         self.health(&mut page);
         self.writes(&mut page);
         self.leases(&mut page);
+        self.endings(&mut page, reader);
         self.work(&mut page, reader);
         self.ports(&mut page);
         self.security(&mut page);

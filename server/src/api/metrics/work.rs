@@ -12,7 +12,7 @@ use super::{Page, Sources};
 use crate::api::access::{Need, Permissions, Verb};
 
 /// The largest number of leases that one metric names.
-const MAX_NAMED: usize = 100;
+pub(super) const MAX_NAMED: usize = 100;
 
 /// The numbers of one lease that is in trouble, by state.
 type Trouble = (LeaseView, Vec<(&'static str, u32)>);
@@ -74,7 +74,7 @@ impl Sources {
     }
 
     /// Tells whether the reader of the page may list the leases of a namespace.
-    fn may_list(&self, reader: Option<&Permissions>, namespace: &str) -> bool {
+    pub(super) fn may_list(&self, reader: Option<&Permissions>, namespace: &str) -> bool {
         let need = Need { verb: Verb::List, namespace: Some(namespace), name: None, holder: None };
         reader.map_or(self.access.is_none(), |reader| reader.allow(&need))
     }

@@ -117,6 +117,8 @@ pub(crate) struct LogStore {
     pub(super) meter: Arc<LogMeter>,
     /// The candidate of the newest vote, which may not be on disk yet, and the time at which a vote was last saved.
     voted: Arc<Mutex<(Option<LeaderId>, InstantOf<TypeConfig>)>>,
+    /// The index of the last entry when the log was opened, or 0.
+    pub(crate) opened_at: u64,
 }
 
 impl LogStore {
@@ -127,7 +129,8 @@ impl LogStore {
         meter.add(opened.bytes_after_snapshot + counted);
         let candidate = opened.log.head().vote.map(|vote| LeaderId::new(vote.term, vote.node));
         let voted = Arc::new(Mutex::new((candidate, TypeConfig::now())));
-        Self { access: LogAccess::new(disk, opened.log), meter, voted }
+        let opened_at = opened.log.head().last.map_or(0, |last| last.index);
+        Self { access: LogAccess::new(disk, opened.log), meter, voted, opened_at }
     }
 
     /// Tells whether this replica has given a later vote than this one. It knows that before anybody hears of the vote.

@@ -21,9 +21,11 @@ pub(crate) use self::hashes::hash_tables;
 use crate::{
     base::{clock::Moment, telemetry::Durations},
     cluster::consensus::{Effects, Recovered, Replicated, SnapshotError, SnapshotFile, SnapshotWriter},
+    replica::endings::{AppliedEntry, Endings, Tracker},
     storage::wire::{
-        entry::decode_entry,
+        entry::decode_with_remarks,
         format::{COMMON_VERSION, FIRST_REMEMBERED_VERSION, FIRST_VERSION},
+        remarks::Remark,
     },
 };
 
@@ -41,6 +43,8 @@ pub(crate) struct AppliedState {
     /// The index of the last entry of each format after [`COMMON_VERSION`] that the table does not remember.
     newer_formats: Mutex<BTreeMap<u32, u64>>,
     next_hash: hashes::NextHash,
+    /// Never lock the table while you hold this lock.
+    pub(crate) endings: Mutex<Tracker>,
 }
 
 /// The progress of this replica in applying the log.
@@ -64,7 +68,7 @@ pub(crate) trait OnApplied: Send + Sync {
         false
     }
     /// Receives the effects of one applied entry. `applied.outcomes` is empty here.
-    fn applied(&self, table: &LeaseTable, applied: &engine::Applied);
+    fn applied(&self, table: &LeaseTable, applied: &engine::Applied, endings: &Endings);
     /// Learns that a snapshot has replaced the whole table, so that there is a gap in the events.
     fn replaced(&self, table: &LeaseTable);
 }
@@ -101,17 +105,30 @@ impl AppliedState {
             first_expired: Mutex::default(),
             newer_formats: Mutex::default(),
             next_hash: hashes::NextHash::default(),
+            endings: Mutex::default(),
         })
     }
 
     /// Applies one committed entry and tells every listener.
     pub(crate) fn apply(&self, index: u64, committed_by: RaftLeaderId, entry: Option<Entry>) -> Effects {
+        self.apply_with_remarks(index, committed_by, entry, Vec::new())
+    }
+
+    fn apply_with_remarks(
+        &self,
+        index: u64,
+        committed_by: RaftLeaderId,
+        entry: Option<Entry>,
+        remarks: Vec<Remark>,
+    ) -> Effects {
         let mut table = self.table.write();
         let mut effects = Effects::default();
         if let Some(entry) = entry {
             let want_renewals =
                 self.observer.is_some() || self.listeners.iter().any(|listener| listener.wants_renewals());
             let before = table.clock();
+            let noted = AppliedEntry { index, proposer: committed_by, wall: entry.wall, remarks };
+            let is_inert = entry.proposer != committed_by;
             let mut applied = table.execute(committed_by, entry, want_renewals);
             self.next_hash.offer(index, before, &table);
             if let Some(observer) = &self.observer {
@@ -123,8 +140,10 @@ impl AppliedState {
                 outcomes: std::mem::take(&mut applied.outcomes),
                 awaited: unasked || !applied.notices.is_empty(),
             };
+            let endings =
+                if is_inert { Endings::default() } else { self.endings.lock().observe(noted, &table, &applied) };
             for listener in &self.listeners {
-                listener.applied(&table, &applied);
+                listener.applied(&table, &applied, &endings);
             }
         }
         self.publish(Progress { index, leader: committed_by, revision: table.revision(), clock: table.clock() });
@@ -135,6 +154,7 @@ impl AppliedState {
     pub(crate) fn replace(&self, index: u64, leader: RaftLeaderId, new: LeaseTable) {
         let mut table = self.table.write();
         *table = new;
+        self.endings.lock().skip_to_snapshot();
         for listener in &self.listeners {
             listener.replaced(&table);
         }
@@ -202,7 +222,8 @@ impl Replicated for AppliedState {
     fn apply(&self, index: u64, committed_by: RaftLeaderId, entry: Option<&Bytes>) -> io::Result<Effects> {
         let Some(bytes) = entry else { return Ok(Self::apply(self, index, committed_by, None)) };
         let begun = Moment::now();
-        let (entry, version) = decode_entry(bytes).map_err(|error| {
+        let mut remarks = Vec::new();
+        let (entry, version) = decode_with_remarks(bytes, &mut remarks).map_err(|error| {
             let why = format!(
                 "entry {index} of the log cannot be decoded ({error}): it was written by a newer tenured, or is damaged"
             );
@@ -220,7 +241,7 @@ impl Replicated for AppliedState {
             self.newer_formats.lock().insert(version, index);
         }
         self.report_version(before, index);
-        let effects = Self::apply(self, index, committed_by, Some(entry));
+        let effects = self.apply_with_remarks(index, committed_by, Some(entry), remarks);
         self.applies.ended(begun);
         Ok(effects)
     }

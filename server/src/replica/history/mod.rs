@@ -23,22 +23,22 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use parking_lot::Mutex;
-use tenure_lease::{
-    Hold, HoldFacts, LeaseKey, LeaseTable,
-    engine::{Applied, EventView, HoldNote},
-};
-use tokio::sync::oneshot;
+use tenure_lease::{LeaseTable, engine::Applied};
+use tokio::sync::{Semaphore, oneshot};
 
-use crate::replica::applied::OnApplied;
+use crate::replica::{applied::OnApplied, endings::Endings};
 use recorder::Recorder;
 use store::Store;
 #[cfg(feature = "fuzzing")]
 pub(crate) use store::reencode;
+pub(crate) use store::{Reader, RecordedHold};
 
 /// The number of messages that may wait between apply and the recorder. Each has the holds that one entry ended.
 const QUEUE_MESSAGES: usize = 4_096;
 /// The time after which a query tries again to enter a full queue.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
+/// The number of queries for a time range that may be in the queue. Each can take a few hundred milliseconds.
+const MAX_SCANS: usize = 2;
 /// The niceness of the history's thread. While all threads want more processor time than there is, it gets a tenth of
 /// what a thread of clients or of Raft gets.
 const NICENESS: i32 = 10;
@@ -56,6 +56,7 @@ struct Shared {
     recorder: Mutex<Option<JoinHandle<()>>>,
     /// The recorder's thread, which may be waiting for more messages.
     thread: Thread,
+    scans: Arc<Semaphore>,
 }
 
 /// The progress of apply, which the recorder reads without a message.
@@ -67,38 +68,17 @@ struct ApplyProgress {
     dropped: AtomicU64,
 }
 
-/// The event that has ended a hold, and the facts about that hold.
-type EndedHold = (EventView, HoldFacts);
+/// A read of the database, which runs on the history's thread. It gets an error if the database is not open.
+type Query = Box<dyn FnOnce(anyhow::Result<Reader<'_>>) + Send>;
 
 enum Message {
-    /// Holds that ended, in the order of the log.
-    Ended(Vec<EndedHold>),
+    /// The holds that one entry ended, and its late reports.
+    Ended(Endings),
     /// The table is at this revision, and the recorder did not learn of the changes before it: the table came from a
     /// snapshot, or the replica has just started.
     Jumped(u64),
-    Query(HistoryQuery, oneshot::Sender<anyhow::Result<RecordedHolds>>),
+    Query(Query),
     Close,
-}
-
-/// A query for the holds of a lease.
-#[derive(Clone, Debug)]
-pub(crate) struct HistoryQuery {
-    pub(crate) key: LeaseKey,
-    /// The revision of the answer. Holds that ended later are left out, as the caller's view of the lease table is of
-    /// this revision too.
-    pub(crate) as_of: u64,
-    pub(crate) limit: usize,
-}
-
-/// The recorded holds of a lease.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct RecordedHolds {
-    /// The holds, newest first.
-    pub(crate) holds: Vec<Hold>,
-    /// The facts about each of the holds.
-    pub(crate) facts: Vec<(HoldFacts, HoldNote)>,
-    /// No hold that ended after this revision is missing.
-    pub(crate) complete_since: u64,
 }
 
 impl History {
@@ -125,15 +105,37 @@ impl History {
             .name("tenure-history".into())
             .spawn(record)
             .context("cannot start the history's thread")?;
-        let shared = Shared { queue, progress, thread: thread.thread().clone(), recorder: Mutex::new(Some(thread)) };
+        let scans = Arc::new(Semaphore::new(MAX_SCANS));
+        let shared =
+            Shared { queue, progress, scans, thread: thread.thread().clone(), recorder: Mutex::new(Some(thread)) };
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// Returns the ended holds of a lease, including those before it was deleted and created again, as of a revision
-    /// that was applied before the call.
-    pub(crate) async fn holds(&self, query: HistoryQuery) -> anyhow::Result<RecordedHolds> {
+    /// Runs a read that may examine many holds. Only a few of them wait in the queue, so that recording keeps up.
+    pub(crate) async fn scan<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&mut Reader<'_>) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let permit = Arc::clone(&self.shared.scans).acquire_owned().await?;
+        let read_with_permit = move |reader: &mut Reader<'_>| {
+            let _permit = permit;
+            read(reader)
+        };
+        self.read(read_with_permit).await
+    }
+
+    /// Runs a read on the history's thread. It sees every entry that was applied before the call.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&mut Reader<'_>) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
         let (answer, answered) = oneshot::channel();
-        let mut query = Message::Query(query, answer);
+        let mut query = Message::Query(Box::new(move |reader| {
+            // The caller may have gone away.
+            if !answer.is_closed() {
+                let _ = answer.send(reader.and_then(|mut reader| store::catch_panic(|| read(&mut reader))));
+            }
+        }));
         loop {
             match self.shared.queue.try_send(query) {
                 Ok(()) => break,
@@ -205,17 +207,15 @@ fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
 }
 
 impl OnApplied for History {
-    fn applied(&self, table: &LeaseTable, applied: &Applied) {
-        let with_facts = |event: &EventView| {
-            let token = event.ended.as_ref()?.token;
-            let key = LeaseKey::trusted(event.lease.namespace.clone(), event.lease.name.clone());
-            Some((event.clone(), table.hold_facts(&key, token)))
-        };
-        let ended: Vec<EndedHold> = applied.events.iter().filter_map(with_facts).collect();
-        if ended.is_empty() {
+    fn applied(&self, table: &LeaseTable, _: &Applied, endings: &Endings) {
+        if endings.ended.is_empty() {
             self.shared.progress.through.fetch_max(table.revision(), Ordering::Release);
+            if !endings.late_reports.is_empty() {
+                // A report that finds no room is lost, but leaves no gap among the holds.
+                let _ = self.shared.queue.try_send(Message::Ended(endings.clone()));
+            }
         } else {
-            self.send(Message::Ended(ended), table.revision());
+            self.send(Message::Ended(endings.clone()), table.revision());
         }
     }
 

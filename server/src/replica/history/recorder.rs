@@ -20,12 +20,13 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow};
-use tenure_lease::{Hold, LeaseKey};
+use tenure_lease::LeaseKey;
 
 use super::{
-    ApplyProgress, EndedHold, HistoryQuery, Message, QUEUE_MESSAGES, RecordedHolds, open_or_replace,
+    ApplyProgress, Message, QUEUE_MESSAGES, Reader, RecordedHold, open_or_replace,
     store::{KEPT_HOLDS, Marks, Store, catch_panic},
 };
+use crate::{replica::endings::Ended, storage::wire::remarks::Report};
 
 /// The longest time between two writes of the marks while no hold ends. After a crash in between, an answer claims less
 /// than is true.
@@ -120,10 +121,11 @@ impl Recorder {
             match self.messages.try_recv() {
                 Ok(Message::Close) | Err(TryRecvError::Disconnected) => return false,
                 Err(TryRecvError::Empty) => return true,
-                // The caller may have gone away.
-                Ok(Message::Query(_, answer)) => drop(answer.send(Err(anyhow!("the history cannot be opened")))),
+                Ok(Message::Query(query)) => query(Err(anyhow!("the history cannot be opened"))),
                 Ok(message) if self.backlog.len() < QUEUE_MESSAGES => self.backlog.push_back(message),
-                Ok(Message::Ended(events)) => self.note_gap(events.last().map_or(0, |(event, _)| event.revision)),
+                Ok(Message::Ended(endings)) => {
+                    self.note_gap(endings.ended.last().map_or(0, |last| last.event.revision))
+                }
                 Ok(Message::Jumped(revision)) => self.note_gap(revision),
             }
         }
@@ -134,7 +136,8 @@ impl Recorder {
         // This is read before the queue is emptied, so everything that it covers is in the queue or was dropped.
         let through = self.progress.through.load(Ordering::Acquire);
         let mut marks = self.marks();
-        let mut ended: Vec<EndedHold> = Vec::new();
+        let mut ended = Vec::new();
+        let mut late_reports = Vec::new();
         let mut queries = Vec::new();
         let mut open = true;
         let mut taken = 0;
@@ -153,9 +156,10 @@ impl Recorder {
             };
             taken += 1;
             match message {
-                Message::Ended(events) => {
-                    marks.through = marks.through.max(events.last().map_or(0, |(event, _)| event.revision));
-                    ended.extend(events);
+                Message::Ended(endings) => {
+                    marks.through = marks.through.max(endings.ended.last().map_or(0, |last| last.event.revision));
+                    ended.extend(endings.ended);
+                    late_reports.extend(endings.late_reports);
                 }
                 Message::Jumped(revision) => {
                     if revision > marks.through {
@@ -163,7 +167,7 @@ impl Recorder {
                         marks.through = revision;
                     }
                 }
-                Message::Query(query, answer) => queries.push((query, answer)),
+                Message::Query(query) => queries.push(query),
                 Message::Close => {
                     open = false;
                     drained = true;
@@ -176,9 +180,9 @@ impl Recorder {
         }
         marks.complete_since = marks.complete_since.max(self.progress.dropped.load(Ordering::Acquire));
         self.record(&ended, marks);
-        for (query, answer) in queries {
-            // The caller may have gone away.
-            let _ = answer.send(self.holds(&query));
+        self.add_reports(late_reports);
+        for query in queries {
+            query(self.reader());
         }
         open
     }
@@ -193,17 +197,17 @@ impl Recorder {
         self.store.as_ref().map_or_else(Marks::default, |store| store.marks)
     }
 
-    fn record(&mut self, ended: &[EndedHold], marks: Marks) {
+    fn record(&mut self, ended: &[Ended], marks: Marks) {
         // A replay of the log repeats holds that are recorded already.
         let known = self.marks().through;
-        let ended: Vec<_> = ended.iter().filter(|(event, _)| event.revision > known).collect();
+        let ended: Vec<_> = ended.iter().filter(|ended| ended.event.revision > known).collect();
         let recorded = if ended.is_empty() {
             if marks == self.marks() { Ok(()) } else { self.write(&[], marks) }
         } else {
             let last = ended.len().div_ceil(MAX_BLOCK_HOLDS) - 1;
             ended.chunks(MAX_BLOCK_HOLDS).enumerate().try_for_each(|(at, block)| {
                 let through =
-                    if at == last { marks.through } else { block.last().map_or(known, |(event, _)| event.revision) };
+                    if at == last { marks.through } else { block.last().map_or(known, |last| last.event.revision) };
                 self.write(block, Marks { complete_since: marks.complete_since, through, holds: self.marks().holds })
             })
         };
@@ -215,20 +219,29 @@ impl Recorder {
         }
     }
 
-    fn write(&mut self, ended: &[&EndedHold], marks: Marks) -> anyhow::Result<()> {
-        let holds = ended.iter().filter_map(|(event, facts)| {
-            let hold: &Hold = event.ended.as_ref()?;
+    fn write(&mut self, ended: &[&Ended], marks: Marks) -> anyhow::Result<()> {
+        let holds = ended.iter().filter_map(|Ended { event, facts, ending }| {
+            let hold = event.ended.clone()?;
             let note = event.work().note(hold.token).cloned().unwrap_or_default();
-            Some((LeaseKey::trusted(event.lease.namespace.clone(), event.lease.name.clone()), hold, (*facts, note)))
+            let key = LeaseKey::trusted(event.lease.namespace.clone(), event.lease.name.clone());
+            Some((key, RecordedHold { hold, facts: *facts, note, ending: Some(ending.clone()) }))
         });
         let store = self.store.as_mut().context("the history cannot be opened")?;
         catch_panic(|| store.record(holds, marks).and_then(|()| store.prune(KEPT_HOLDS)))
     }
 
-    fn holds(&self, query: &HistoryQuery) -> anyhow::Result<RecordedHolds> {
+    fn add_reports(&mut self, reports: Vec<Report>) {
+        if let Some(store) = self.store.as_ref().filter(|_| !reports.is_empty())
+            && let Err(error) = catch_panic(|| store.add_reports(reports))
+        {
+            // sled may also have lost records that it had accepted before.
+            self.note_gap(self.marks().through);
+            self.fail(&error);
+        }
+    }
+
+    fn reader(&self) -> anyhow::Result<Reader<'_>> {
         let store = self.store.as_ref().context("the history cannot be opened")?;
-        let complete_since = store.marks.complete_since.max(self.progress.dropped.load(Ordering::Acquire));
-        let (holds, facts) = catch_panic(|| store.holds(query))?.into_iter().unzip();
-        Ok(RecordedHolds { holds, facts, complete_since })
+        Ok(Reader::new(store, store.marks.complete_since.max(self.progress.dropped.load(Ordering::Acquire))))
     }
 }

@@ -3,7 +3,8 @@
 use super::*;
 use crate::replica::applied::{AppliedState, Progress};
 use tenure_lease::{
-    Acquire, Command, EndReason, Entry, LeaseTime, Limits, RaftLeaderId, Release, ReleaseBy, SessionId, UnixMillis,
+    Acquire, Command, EndReason, Entry, Hold, LeaseKey, LeaseTime, Limits, RaftLeaderId, Release, ReleaseBy, SessionId,
+    UnixMillis,
     engine::{self, Outcome},
 };
 
@@ -17,8 +18,16 @@ fn key() -> LeaseKey {
     LeaseKey::trusted("default", "db")
 }
 
-fn all(key: LeaseKey, limit: usize) -> HistoryQuery {
-    HistoryQuery { key, as_of: u64::MAX, limit }
+struct Known {
+    holds: Vec<Hold>,
+    complete_since: u64,
+}
+
+fn all(key: LeaseKey, limit: usize) -> impl FnOnce(&mut Reader<'_>) -> anyhow::Result<Known> {
+    move |reader| {
+        let holds = reader.holds_until(&key, u64::MAX, limit)?.into_iter().map(|recorded| recorded.hold).collect();
+        Ok(Known { holds, complete_since: reader.complete_since })
+    }
 }
 
 impl Fixture {
@@ -71,7 +80,7 @@ impl Fixture {
 
     async fn holders(&self, limit: usize) -> Vec<String> {
         self.history
-            .holds(all(key(), limit))
+            .read(all(key(), limit))
             .await
             .unwrap()
             .holds
@@ -86,13 +95,13 @@ async fn holds_come_newest_first_and_as_of_everything_applied() {
     let dir = tempfile::tempdir().unwrap();
     let mut fixture = Fixture::start(dir.path());
     let tokens = ["a", "b", "c"].map(|holder| fixture.hold(holder));
-    let known = fixture.history.holds(all(key(), 10)).await.unwrap();
+    let known = fixture.history.read(all(key(), 10)).await.unwrap();
     assert_eq!(known.holds.iter().map(|hold| hold.token).collect::<Vec<_>>(), [tokens[2], tokens[1], tokens[0]]);
     assert_eq!(known.complete_since, 0);
     assert_eq!(known.holds[0].end_reason, Some(EndReason::Released));
     assert!(known.holds[0].end_time > Some(known.holds[0].acquire_time));
     assert_eq!(fixture.holders(2).await, ["c", "b"]);
-    let other = fixture.history.holds(all(LeaseKey::trusted("default", "d"), 10)).await.unwrap();
+    let other = fixture.history.read(all(LeaseKey::trusted("default", "d"), 10)).await.unwrap();
     assert_eq!(other.holds, [], "another lease, whose name is a prefix");
     fixture.history.close();
 }
@@ -111,7 +120,7 @@ async fn history_survives_a_restart_and_a_replay_records_nothing_twice() {
         again.hold(holder);
     }
     assert_eq!(again.holders(10).await, ["c", "b", "a"]);
-    assert_eq!(again.history.holds(all(key(), 10)).await.unwrap().complete_since, 0, "a replay is no gap");
+    assert_eq!(again.history.read(all(key(), 10)).await.unwrap().complete_since, 0, "a replay is no gap");
     again.history.close();
 }
 
@@ -132,7 +141,7 @@ async fn snapshot_that_skips_changes_leaves_a_reported_gap() {
     here.index = there.index;
     here.hold("c");
     assert_eq!(here.holders(10).await, ["c", "a"]);
-    assert_eq!(here.history.holds(all(key(), 10)).await.unwrap().complete_since, jumped_to);
+    assert_eq!(here.history.read(all(key(), 10)).await.unwrap().complete_since, jumped_to);
     here.history.close();
     there.history.close();
 }
@@ -166,7 +175,7 @@ async fn history_that_the_disk_refuses_for_a_while_is_not_set_aside_and_goes_on_
     for holder in ["a", "b"] {
         again.hold(holder);
     }
-    assert!(again.history.holds(all(key(), 10)).await.is_err());
+    assert!(again.history.read(all(key(), 10)).await.is_err());
     // In one step, because the recorder may try again at any moment, and would make a new directory.
     rustix::fs::renameat_with(
         rustix::fs::CWD,
@@ -177,10 +186,10 @@ async fn history_that_the_disk_refuses_for_a_while_is_not_set_aside_and_goes_on_
     )
     .unwrap();
     // Each query makes the recorder try again.
-    let opened = async { while again.history.holds(all(key(), 10)).await.is_err() {} };
+    let opened = async { while again.history.read(all(key(), 10)).await.is_err() {} };
     tokio::time::timeout(Duration::from_secs(30), opened).await.unwrap();
     assert_eq!(again.holders(10).await, ["b", "a"]);
-    assert_eq!(again.history.holds(all(key(), 10)).await.unwrap().complete_since, 0);
+    assert_eq!(again.history.read(all(key(), 10)).await.unwrap().complete_since, 0);
     assert!(!dir.path().join("history.damaged-1").exists());
     again.history.close();
 }
@@ -191,5 +200,5 @@ async fn closed_history_answers_with_an_error() {
     let fixture = Fixture::start(dir.path());
     fixture.history.close();
     fixture.history.close();
-    assert!(fixture.history.holds(all(key(), 1)).await.is_err());
+    assert!(fixture.history.read(all(key(), 1)).await.is_err());
 }

@@ -31,6 +31,7 @@ use self::turns::Requests;
 pub(crate) use self::turns::{RequestName, Turn, Turns};
 use crate::replica::{
     applied::{AppliedState, OnApplied},
+    endings::Endings,
     write::Router,
 };
 
@@ -309,7 +310,7 @@ impl Shared {
 }
 
 impl OnApplied for WaiterRegistry {
-    fn applied(&self, table: &LeaseTable, applied: &Applied) {
+    fn applied(&self, table: &LeaseTable, applied: &Applied, _: &Endings) {
         let reorderings = table.counts().reorderings;
         let is_reordered = self.shared.reorderings.swap(reorderings, Ordering::Relaxed) != reorderings;
         if applied.notices.is_empty() && !is_reordered {

@@ -31,7 +31,10 @@ use tenure_lease::{
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::{ports::admission::Source, replica::applied::OnApplied};
+use crate::{
+    ports::admission::Source,
+    replica::{applied::OnApplied, endings::Endings},
+};
 
 pub(crate) use filter::{Delivery, Filter};
 pub(crate) use subscription::{Batch, MissedRenewals, Start, Subscription, WatchError, WatchLimit};
@@ -255,7 +258,7 @@ impl OnApplied for WatchHub {
         self.shared.renewals.load(Ordering::Relaxed) > 0
     }
 
-    fn applied(&self, table: &LeaseTable, applied: &Applied) {
+    fn applied(&self, table: &LeaseTable, applied: &Applied, _: &Endings) {
         // A watch that is opened from now on begins after this change.
         if self.open_watches() == 0 {
             return;

@@ -231,6 +231,7 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         return Err(violations.found);
     }
     violations.at_most("principal", command.principal.len(), MAX_PRINCIPAL);
+    violations.at_most("client_address", command.client_address.len(), MAX_PRINCIPAL);
     match &command.kind {
         Some(Kind::Acquire(it)) => acquire(&mut violations, it, limits),
         Some(Kind::Renew(it)) => renew(&mut violations, it, limits),
@@ -417,6 +418,7 @@ pub(crate) fn release(violations: &mut Violations, release: &peer::Release) {
         violations.add("successor", "successor must go with token: only a holder names who is next");
     }
     violations.result(release.result.as_ref());
+    violations.at_most("report.message", release.report.as_ref().map_or(0, |it| it.message.len()), MAX_RESULT_MESSAGE);
     if release.token == 0 && release.result.is_some() {
         violations.add("result", "result must go with token: only a holder knows how the work went");
     }

@@ -237,6 +237,7 @@ impl Replica {
             observer.replaced(progress.index, &table);
         }
         let applied = AppliedState::new(table, progress, listeners, observer);
+        applied.endings.lock().report_after(config.node_id, log.opened_at);
 
         let certificates =
             Certificates::load(&config, &extras, sockets.kube.is_some(), &clock, &disk, handshakes).await?;

@@ -19,6 +19,7 @@ use tenure_proto::peer::v1 as peer;
 use super::{
     format::{FIRST_VERSION, VERSION},
     nature::{Nature, has_sender},
+    remarks::Remark,
     work::{action_from_wire, next_from_wire, result_from_wire},
 };
 
@@ -68,12 +69,18 @@ pub(crate) fn encode_entry<'a>(
 
 /// Decodes one entry, and returns it with its format.
 pub(crate) fn decode_entry(bytes: &[u8]) -> Result<(Entry, u32), DecodeError> {
+    decode_with_remarks(bytes, &mut Vec::new())
+}
+
+/// Decodes one entry like [`decode_entry`], and collects the parts of it that only the history reads.
+pub(crate) fn decode_with_remarks(bytes: &[u8], remarks: &mut Vec<Remark>) -> Result<(Entry, u32), DecodeError> {
     let entry = peer::Entry::decode(bytes)?;
     if !(FIRST_VERSION..=VERSION).contains(&entry.version) {
         return Err(DecodeError::Version(entry.version));
     }
     let (mut commands, mut senders) = (Vec::with_capacity(entry.commands.len()), Vec::new());
     for (n, mut command) in entry.commands.into_iter().enumerate() {
+        remarks.extend(Remark::take(&mut command));
         if has_sender(&command) {
             senders.resize_with(n, Sender::default);
             let sender = sender_of(&mut command, senders.last())?;

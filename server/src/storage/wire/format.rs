@@ -26,11 +26,13 @@ pub(super) const WITH_TERMS: u32 = 7;
 pub(crate) const WITH_RESULTS: u32 = 8;
 /// Every due time gets an outcome, and more (docs/decisions/due-times.md). These rules and commands begin like those of 8.
 pub(crate) const WITH_ACCOUNTS: u32 = 9;
-/// Three rules of 9 for jobs and shards are relaxed (docs/decisions/due-times.md). It adds no command.
-const WITH_RELAXED_JOBS: u32 = 10;
+// Format 10 adds no command. It relaxes three rules of 9 for jobs and shards (docs/decisions/due-times.md).
+/// A release may carry the holder's report, and a command its client's address (docs/decisions/why.md). Both are dropped
+/// until the cluster uses this version.
+pub(crate) const WITH_REPORTS: u32 = 11;
 
 /// The newest format that this build reads and writes.
-pub(crate) const VERSION: u32 = WITH_RELAXED_JOBS;
+pub(crate) const VERSION: u32 = WITH_REPORTS;
 /// The first format whose use the lease table remembers.
 pub(crate) const FIRST_REMEMBERED_VERSION: u32 = WITH_REVOKE;
 /// The format that every member reads once the cluster has left [`FIRST_VERSION`]: no release knows 2 and not this. A

@@ -11,6 +11,7 @@ pub(crate) mod format;
 pub(crate) mod nature;
 pub(crate) mod outcome;
 pub(crate) mod public;
+pub(crate) mod remarks;
 #[cfg(test)]
 mod tests;
 pub(crate) mod whole;

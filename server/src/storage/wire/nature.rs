@@ -2,13 +2,13 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use tenure_proto::{
-    peer::v1::{Command, Complete, Key, UpdateJob, command::Kind, replace::Hold},
+    peer::v1::{Command, Complete, Key, Release, UpdateJob, command::Kind, replace::Hold},
     v1::update_job_request::Action,
 };
 
 use super::format::{
-    FIRST_VERSION, VERSION, WITH_ACCOUNTS, WITH_PUT_HOLD, WITH_REPLACE, WITH_RESULTS, WITH_REVOKE, WITH_SENDER,
-    WITH_SET_LIMITS, WITH_TERMS, WITH_VALID_FOR,
+    FIRST_VERSION, VERSION, WITH_ACCOUNTS, WITH_PUT_HOLD, WITH_REPLACE, WITH_REPORTS, WITH_RESULTS, WITH_REVOKE,
+    WITH_SENDER, WITH_SET_LIMITS, WITH_TERMS, WITH_VALID_FOR,
 };
 
 /// The facts about a command that do not depend on the lease table.
@@ -66,8 +66,7 @@ impl<'a> Nature<'a> {
             Some(Kind::Release(it)) => {
                 // A release by request id may name a request that never existed, so a client can make any number.
                 let class = if it.token == 0 { Ordinary } else { Priority };
-                let format = if it.successor.is_empty() { FIRST_VERSION } else { WITH_TERMS };
-                (if it.result.is_some() { WITH_RESULTS } else { format }, it.key.as_ref(), class, 1, Exempt, Safe)
+                (format_of_release(it), it.key.as_ref(), class, 1, Exempt, Safe)
             }
             Some(Kind::Acquire(it)) => {
                 let repeat = if it.request_id.is_empty() { Never } else { Safe };
@@ -111,7 +110,20 @@ impl<'a> Nature<'a> {
             None => (FIRST_VERSION, None, Ordinary, 1, Exempt, Never),
         };
         let format = if has_sender(command) { format.max(WITH_SENDER) } else { format };
+        let format = if command.client_address.is_empty() { format } else { format.max(WITH_REPORTS) };
         Self { format, key, class, weight, quota, repeat }
+    }
+}
+
+const fn format_of_release(it: &Release) -> u32 {
+    if it.report.is_some() {
+        WITH_REPORTS
+    } else if it.result.is_some() {
+        WITH_RESULTS
+    } else if it.successor.is_empty() {
+        FIRST_VERSION
+    } else {
+        WITH_TERMS
     }
 }
 
@@ -159,6 +171,7 @@ mod tests {
             |if_renew_revision| Kind::Delete(peer::Delete { key: key(), if_renew_revision, ..Default::default() });
         let with_terms = peer::Acquire { key: key(), terms: Some(Default::default()), ..Default::default() };
         let with_successor = peer::Release { key: key(), token: 7, successor: "b".into(), ..Default::default() };
+        let with_report = peer::Release { key: key(), token: 7, report: Some(Box::default()), ..Default::default() };
         let finish = |version| Kind::SetLimits(peer::SetLimits { finish_upgrade: true, version, ..Default::default() });
         let complete = |result| Kind::Complete(peer::Complete { key: key(), result, ..Default::default() });
         let job = |action: Action| {
@@ -194,6 +207,7 @@ mod tests {
             (job(Action::Run), 8, true, Ordinary, 1, Counts, Never),
             (Kind::Acquire(with_terms), 7, true, Ordinary, 1, Counts, Never),
             (Kind::Release(with_successor), 7, true, Priority, 1, Exempt, Safe),
+            (Kind::Release(with_report), 11, true, Priority, 1, Exempt, Safe),
             (finish(0), 7, false, Ordinary, 1, Exempt, Never),
             (finish(8), 8, false, Ordinary, 1, Exempt, Never),
             (Kind::Bootstrap(Default::default()), VERSION, false, Ordinary, 1, Exempt, Never),
@@ -203,6 +217,8 @@ mod tests {
             assert_eq!(Nature::of(&command), nature, "{command:?}");
             command.principal = "user:alice".into();
             assert_eq!(Nature::of(&command), Nature { format: format.max(3), ..nature }, "{command:?}");
+            command.client_address = "10.0.0.9".into();
+            assert_eq!(Nature::of(&command).format, format.max(11), "{command:?}");
         }
     }
 }

@@ -177,6 +177,21 @@ pub(crate) fn timestamp_to_wire(time: UnixMillis) -> prost_types::Timestamp {
     prost_types::Timestamp { seconds, nanos }
 }
 
+/// Converts a duration to milliseconds. One that is unset or negative is 0.
+pub(crate) fn duration_ms(duration: Option<prost_types::Duration>) -> u64 {
+    duration.and_then(|duration| join(duration.seconds, duration.nanos)).unwrap_or(0)
+}
+
+/// Converts a timestamp to milliseconds since 1970. Returns `None` if it is unset, earlier or invalid.
+pub(crate) fn timestamp_ms(time: Option<prost_types::Timestamp>) -> Option<u64> {
+    time.and_then(|time| join(time.seconds, time.nanos))
+}
+
+fn join(seconds: i64, nanos: i32) -> Option<u64> {
+    let fraction = u64::try_from(nanos).ok().filter(|nanos| *nanos < 1_000_000_000)? / 1_000_000;
+    u64::try_from(seconds).ok()?.checked_mul(1_000)?.checked_add(fraction)
+}
+
 fn split(ms: u64) -> (i64, i32) {
     let seconds = i64::try_from(ms / 1_000).expect("a thousandth of a u64 fits");
     let nanos = i32::try_from(ms % 1_000 * 1_000_000).expect("less than a second");

@@ -9,8 +9,10 @@
 //! Earlier builds wrote `h namespace 0 name 0 token` → a hold, and `r end-revision` → the key of that hold. Those are
 //! older than every block, and are still read and pruned.
 
+mod search;
+
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     panic::{self, AssertUnwindSafe},
     path::Path,
     sync::Arc,
@@ -19,9 +21,14 @@ use std::{
 use anyhow::{Context, anyhow, bail};
 use prost::Message;
 use tenure_lease::{EndReason, Hold, HoldFacts, LeaseKey, UnixMillis, engine::HoldNote};
+use tenure_proto::v1;
 
-use super::HistoryQuery;
-use crate::storage::wire::work::{result_from_wire, result_to_wire};
+pub(crate) use self::search::Reader;
+use crate::storage::wire::{
+    public::{hold_end_to_wire, timestamp_to_wire},
+    remarks::Report,
+    work::{result_from_wire, result_to_wire},
+};
 
 /// The version of the format of values. A value of another version is refused, not guessed at.
 const FORMAT: u8 = 1;
@@ -29,6 +36,8 @@ const FORMAT: u8 = 1;
 pub(super) const KEPT_HOLDS: u64 = 4_000_000;
 /// About how many holds are pruned at a time.
 const PRUNE_BATCH_HOLDS: u64 = 1_024;
+/// The number of late reports whose blocks are in memory at a time.
+const MAX_REPORTS_PER_BATCH: usize = 128;
 const CACHE_BYTES: u64 = 8 << 20;
 const FLUSH_INTERVAL_MS: u64 = 500;
 const MARKS: &[u8] = b"m";
@@ -49,6 +58,42 @@ pub(super) struct Marks {
     pub(super) through: u64,
     #[prost(uint64, tag = "3")]
     pub(super) holds: u64,
+}
+
+/// A hold with everything that is known about it.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct RecordedHold {
+    pub(crate) hold: Hold,
+    pub(crate) facts: HoldFacts,
+    pub(crate) note: HoldNote,
+    /// The recorded facts about its end. Releases before 0.1.6 recorded none, and the lease table keeps none.
+    pub(crate) ending: Option<v1::Ending>,
+}
+
+impl RecordedHold {
+    pub(crate) const fn token(&self) -> u64 {
+        self.hold.token
+    }
+
+    pub(crate) fn to_wire(&self) -> v1::Hold {
+        let Self { hold, facts, note, ending } = self;
+        v1::Hold {
+            holder: hold.holder.as_ref().to_owned(),
+            principal: hold.principal.as_deref().unwrap_or_default().to_owned(),
+            token: hold.token,
+            acquire_time: Some(timestamp_to_wire(hold.acquire_time)),
+            end_time: hold.end_time.map(timestamp_to_wire),
+            end_reason: hold.end_reason.map_or(0, hold_end_to_wire),
+            end_revision: hold.end_revision,
+            due_time: facts.due_time.map(timestamp_to_wire),
+            done: facts.is_done || note.is_done,
+            result: note.result.as_deref().map(result_to_wire),
+            attempt: note.attempt,
+            request: note.request,
+            renew_time: facts.renew_time.map(timestamp_to_wire),
+            ending: ending.clone().map(Box::new),
+        }
+    }
 }
 
 /// A hold on disk. This format is permanent: fields may be added and never changed.
@@ -80,11 +125,13 @@ struct Record {
     #[prost(uint64, optional, tag = "12")]
     renew_unix_ms: Option<u64>,
     #[prost(message, optional, tag = "13")]
-    result: Option<tenure_proto::v1::HoldResult>,
+    result: Option<v1::HoldResult>,
     #[prost(uint32, tag = "14")]
     attempt: u32,
     #[prost(uint64, tag = "15")]
     request: u64,
+    #[prost(message, optional, tag = "16")]
+    ending: Option<v1::Ending>,
 }
 
 /// Holds that ended one after the other, of any lease.
@@ -131,14 +178,14 @@ impl Store {
     }
 
     /// Records these holds as one block together with the marks, all or nothing.
-    pub(super) fn record<'a>(
+    pub(super) fn record(
         &mut self,
-        ended: impl Iterator<Item = (LeaseKey, &'a Hold, (HoldFacts, HoldNote))>,
+        ended: impl Iterator<Item = (LeaseKey, RecordedHold)>,
         marks: Marks,
     ) -> anyhow::Result<()> {
         let mut batch = sled::Batch::default();
         let mut marks = marks;
-        let block = Block { holds: ended.map(|(lease, hold, facts)| Record::of(&lease, hold, facts)).collect() };
+        let block = Block { holds: ended.map(|(lease, hold)| Record::of(&lease, hold)).collect() };
         if let Some(last) = block.holds.last() {
             marks.holds += block.holds.len() as u64;
             for lease in block.leases() {
@@ -192,30 +239,30 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the holds that the query asks for, newest first.
-    pub(super) fn holds(&self, query: &HistoryQuery) -> anyhow::Result<Vec<(Hold, (HoldFacts, HoldNote))>> {
-        let HistoryQuery { key: lease, as_of, limit } = query;
-        let (limit, mut holds) = (*limit, Vec::new());
-        for key in self.db.scan_prefix(lease_prefix(b"l", &lease.namespace, &lease.name)).keys().rev() {
-            if holds.len() >= limit {
-                break;
+    /// Adds reports to holds that are recorded without one. Any other report is ignored.
+    pub(super) fn add_reports(&self, reports: Vec<Report>) -> anyhow::Result<()> {
+        for reports in reports.chunks(MAX_REPORTS_PER_BATCH) {
+            // Many reports follow one outage, and their holds share a few blocks.
+            let mut blocks = BTreeMap::new();
+            let mut changed = BTreeSet::new();
+            for report in reports {
+                // A hold ends after its token. The first such block may have only the hold before it.
+                for revision in self.blocks_of(&report.key, report.token..=u64::MAX).take(2) {
+                    let revision = revision?;
+                    let block = match blocks.entry(revision) {
+                        Entry::Occupied(known) => known.into_mut(),
+                        Entry::Vacant(unknown) => unknown.insert(self.block(revision)?),
+                    };
+                    if block.add_report(report) {
+                        changed.insert(revision);
+                    }
+                }
             }
-            let block =
-                self.db.get(revision_key(b"b", revision_of(&key?)))?.context("a block of the history is missing")?;
-            let block = Block::decode(versioned(&block)?)?;
-            for record in
-                block.holds.into_iter().rev().filter(|record| record.is_of(lease) && record.end_revision <= *as_of)
-            {
-                holds.push(record.hold()?);
+            for revision in changed {
+                self.db.insert(revision_key(b"b", revision), value(&blocks[&revision]))?;
             }
         }
-        holds.truncate(limit);
-        // Holds that an earlier build wrote ended before this build was started.
-        let older = self.db.scan_prefix(lease_prefix(b"h", &lease.namespace, &lease.name)).values().rev();
-        for value in older.take(limit - holds.len()) {
-            holds.push(Record::decode(versioned(&value?)?)?.hold()?);
-        }
-        Ok(holds)
+        Ok(())
     }
 
     /// Reads every record. Returns the number of holds, and the revision since which they are complete.
@@ -241,6 +288,17 @@ impl Store {
 }
 
 impl Block {
+    /// Gives a report to its hold. Returns false if this block has no such hold that lacks a report.
+    fn add_report(&mut self, report: &Report) -> bool {
+        let is_meant = |record: &&mut Record| {
+            record.token == report.token && record.is_of(&report.key) && report.is_from(&record.principal)
+        };
+        let ending = self.holds.iter_mut().find(is_meant).and_then(|record| record.ending.as_mut());
+        let Some(ending) = ending.filter(|ending| ending.report.is_none()) else { return false };
+        ending.report = Some(report.report.clone());
+        true
+    }
+
     /// Returns the leases of this block, each once.
     fn leases(&self) -> BTreeSet<(&str, &str)> {
         self.holds.iter().map(|record| (&*record.namespace, &*record.name)).collect()
@@ -248,7 +306,7 @@ impl Block {
 }
 
 impl Record {
-    fn of(lease: &LeaseKey, hold: &Hold, (facts, note): (HoldFacts, HoldNote)) -> Self {
+    fn of(lease: &LeaseKey, RecordedHold { hold, facts, note, ending }: RecordedHold) -> Self {
         Self {
             namespace: lease.namespace.to_string(),
             name: lease.name.to_string(),
@@ -265,6 +323,7 @@ impl Record {
             attempt: note.attempt,
             request: note.request,
             renew_unix_ms: facts.renew_time.map(|time| time.0),
+            ending,
         }
     }
 
@@ -272,7 +331,7 @@ impl Record {
         self.name == *lease.name && self.namespace == *lease.namespace
     }
 
-    fn hold(self) -> anyhow::Result<(Hold, (HoldFacts, HoldNote))> {
+    fn hold(self) -> anyhow::Result<RecordedHold> {
         let end_reason = u8::try_from(self.end_reason).ok().and_then(EndReason::from_number);
         let Some(end_reason) = end_reason else {
             bail!("the history has an end reason {} that this build does not know", self.end_reason)
@@ -292,7 +351,7 @@ impl Record {
         let result = self.result.map(result_from_wire);
         let note =
             HoldNote { token: self.token, result, attempt: self.attempt, request: self.request, is_done: self.is_done };
-        Ok((hold, (facts, note)))
+        Ok(RecordedHold { hold, facts, note, ending: self.ending })
     }
 }
 
@@ -301,8 +360,7 @@ impl Record {
 pub(crate) fn reencode(bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
     let record = Record::decode(versioned(bytes)?)?;
     let lease = LeaseKey { namespace: record.namespace.as_str().into(), name: record.name.as_str().into() };
-    let (hold, facts) = record.hold()?;
-    Ok(value(&Record::of(&lease, &hold, facts)))
+    Ok(value(&Record::of(&lease, record.hold()?)))
 }
 
 fn value(message: &impl Message) -> Vec<u8> {

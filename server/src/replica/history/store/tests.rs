@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn hold(n: u64) -> Hold {
-    Hold {
+fn hold(n: u64) -> RecordedHold {
+    let hold = Hold {
         holder: "h".into(),
         principal: n.is_multiple_of(2).then(|| "user:a".into()),
         token: n,
@@ -11,7 +11,8 @@ fn hold(n: u64) -> Hold {
         end_time: Some(UnixMillis(n)),
         end_reason: Some(EndReason::Expired),
         end_revision: 100 + n,
-    }
+    };
+    RecordedHold { hold, facts: Default::default(), note: Default::default(), ending: Some(Default::default()) }
 }
 
 fn key(name: &str) -> LeaseKey {
@@ -19,9 +20,8 @@ fn key(name: &str) -> LeaseKey {
 }
 
 fn record(store: &mut Store, holds: &[(&str, u64)]) {
-    let holds: Vec<_> = holds.iter().map(|(name, n)| (key(name), hold(*n))).collect();
     let marks = store.marks;
-    store.record(holds.iter().map(|(key, hold)| (key.clone(), hold, Default::default())), marks).unwrap();
+    store.record(holds.iter().map(|(name, n)| (key(name), hold(*n))), marks).unwrap();
 }
 
 fn tokens(store: &Store, name: &str, limit: usize) -> Vec<u64> {
@@ -29,7 +29,7 @@ fn tokens(store: &Store, name: &str, limit: usize) -> Vec<u64> {
 }
 
 fn tokens_as_of(store: &Store, name: &str, limit: usize, as_of: u64) -> Vec<u64> {
-    store.holds(&HistoryQuery { key: key(name), as_of, limit }).unwrap().iter().map(|(hold, _)| hold.token).collect()
+    Reader::new(store, 0).holds_until(&key(name), as_of, limit).unwrap().iter().map(RecordedHold::token).collect()
 }
 
 #[test]
@@ -83,11 +83,8 @@ fn holds_of_an_earlier_build_come_last_and_are_pruned_first() {
     for n in [1_u64, 2] {
         let mut place = lease_prefix(b"h", "default", "a");
         place.extend(n.to_be_bytes());
-        let record = Record {
-            namespace: String::new(),
-            name: String::new(),
-            ..Record::of(&key("a"), &hold(n), Default::default())
-        };
+        let record =
+            Record { namespace: String::new(), name: String::new(), ending: None, ..Record::of(&key("a"), hold(n)) };
         batch.insert(revision_key(b"r", 100 + n), &place[..]);
         batch.insert(place, value(&record));
     }
@@ -99,9 +96,67 @@ fn holds_of_an_earlier_build_come_last_and_are_pruned_first() {
     assert_eq!(tokens(&store, "a", 10), [4, 3, 2, 1]);
     assert_eq!(tokens(&store, "a", 3), [4, 3, 2]);
     assert_eq!(store.verify().unwrap(), (4, 7));
+    assert_eq!(visited(&store, u64::MAX), ["a4", "a3", "a2", "a1"]);
+    assert_eq!(visited(&store, 101), ["a1"]);
     store.prune(3).unwrap();
     assert_eq!(tokens(&store, "a", 10), [4, 3, 2]);
     assert_eq!((store.marks.holds, store.marks.complete_since), (3, 101));
     store.prune(0).unwrap();
     assert_eq!((tokens(&store, "a", 10), store.db.len()), (Vec::new(), 1));
+}
+
+fn visited(store: &Store, until: u64) -> Vec<String> {
+    let mut seen = Vec::new();
+    let visit = |key: LeaseKey, hold: RecordedHold| {
+        seen.push(format!("{}{}", key.name, hold.token()));
+        std::ops::ControlFlow::Continue(())
+    };
+    Reader::new(store, 0).visit_until(until, visit).unwrap();
+    seen
+}
+
+#[test]
+fn holds_are_found_by_time_and_revision_across_blocks() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = Store::open(dir.path()).unwrap();
+    assert_eq!(Reader::new(&store, 0).revision_at(UnixMillis(5)).unwrap(), 0);
+    record(&mut store, &[("a", 10), ("b", 20), ("a", 30)]);
+    record(&mut store, &[("b", 40)]);
+    record(&mut store, &[("b", 50), ("a", 60)]);
+    let mut reader = Reader::new(&store, 0);
+    let revisions = [9, 10, 29, 30, 45, 50, 99].map(|ms| reader.revision_at(UnixMillis(ms)).unwrap());
+    assert_eq!(revisions, [0, 110, 120, 130, 140, 150, 160]);
+    let after = reader.holds_after(&key("a"), 110, 2).unwrap();
+    assert_eq!(Vec::from_iter(after.iter().map(RecordedHold::token)), [30, 60]);
+    assert_eq!(visited(&store, 155), ["b50", "b40", "a30", "b20", "a10"]);
+    assert_eq!(visited(&store, 120), ["b20", "a10"]);
+}
+
+#[test]
+fn only_the_first_late_report_of_a_hold_s_own_user_is_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = Store::open(dir.path()).unwrap();
+    record(&mut store, &[("a", 1), ("b", 3)]);
+    record(&mut store, &[("a", 2)]);
+    let report = |name, token, principal: &str, message: &str| Report {
+        key: key(name),
+        token,
+        principal: principal.into(),
+        report: v1::HolderReport { message: message.into(), ..Default::default() },
+    };
+    let reports = vec![
+        report("a", 2, "user:b", "another user"),
+        report("a", 2, "", "no user"),
+        report("b", 2, "user:a", "another lease"),
+        report("a", 9, "user:a", "an unknown token"),
+        report("a", 2, "user:a", "first"),
+        report("a", 2, "user:a", "second"),
+    ];
+    store.add_reports(reports).unwrap();
+    store.add_reports(vec![report("a", 2, "user:a", "third")]).unwrap();
+    let messages = |name| {
+        let holds = Reader::new(&store, 0).holds_until(&key(name), u64::MAX, 9).unwrap();
+        Vec::from_iter(holds.into_iter().map(|hold| hold.ending.unwrap().report.map(|report| report.message)))
+    };
+    assert_eq!((messages("a"), messages("b")), (vec![Some("first".into()), None], vec![None]));
 }

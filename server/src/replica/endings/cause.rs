@@ -1,0 +1,186 @@
+//! Derives the cause of an ending, and the time at which the holder stopped, from the recorded facts.
+//!
+//! Only facts are stored. These functions run whenever the history is read, so a late report changes their result.
+
+use tenure_proto::v1::{self, ending::Cause, hold::EndReason, holder_report::Cause as Reported};
+
+use crate::storage::wire::public::{duration_ms, timestamp_ms};
+
+/// The cause of an ending.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Verdict {
+    pub(crate) cause: Cause,
+    /// True if the cause is only likely.
+    pub(crate) inferred: bool,
+}
+
+const fn known(cause: Cause) -> Verdict {
+    Verdict { cause, inferred: false }
+}
+
+const fn inferred(cause: Cause) -> Verdict {
+    Verdict { cause, inferred: true }
+}
+
+/// Returns the main cause. What the cluster did comes first, then what the holder reported, and then what is likely.
+pub(crate) fn verdict(reason: EndReason, ending: &v1::Ending) -> Verdict {
+    if reason == EndReason::Revoked {
+        return known(Cause::Revoked);
+    }
+    if let Some(cause) = ending.report.as_ref().and_then(|report| reported_cause(reason, ending, report)) {
+        return known(cause);
+    }
+    // With default settings, a holder survives an outage of half its lease.
+    if ending.report.is_none() && outage_lasted(ending, duration_ms(ending.duration) / 2) {
+        return inferred(Cause::NoQuorum);
+    }
+    match reason {
+        EndReason::Reclaimed => known(Cause::Reclaimed),
+        EndReason::Unclaimed => known(Cause::Unclaimed),
+        EndReason::Preempted => known(Cause::Yielded),
+        EndReason::Expired => known(Cause::Expired),
+        _ if ending.yield_request.is_some() && ending.report.is_none() => inferred(Cause::Yielded),
+        _ => known(Cause::Released),
+    }
+}
+
+/// Returns the cause that a report gives, unless the cluster's own record contradicts it.
+fn reported_cause(reason: EndReason, ending: &v1::Ending, report: &v1::HolderReport) -> Option<Cause> {
+    let is_reclaimed = reason == EndReason::Reclaimed;
+    let tried_ms = duration_ms(report.duration.or(ending.duration));
+    match report.cause() {
+        Reported::Paused => Some(Cause::Paused),
+        Reported::NoResponse if outage_lasted(ending, tried_ms / 2) => Some(Cause::NoQuorum),
+        Reported::NoResponse => Some(Cause::NoResponse),
+        Reported::Replaced => is_reclaimed.then_some(Cause::DuplicateHolder),
+        // In a rolling restart, the new process takes over first, and the old one shuts down afterwards.
+        _ if is_reclaimed => None,
+        Reported::Shutdown => Some(Cause::Shutdown),
+        Reported::Finished => Some(Cause::Finished),
+        Reported::Failed => Some(Cause::Failed),
+        Reported::Unhealthy => Some(Cause::Unhealthy),
+        Reported::Yielded => (ending.yield_request.is_some() || ending.incomplete).then_some(Cause::Yielded),
+        Reported::Released => Some(Cause::Released),
+        Reported::Unspecified => None,
+    }
+}
+
+fn outage_lasted(ending: &v1::Ending, at_least_ms: u64) -> bool {
+    ending.outage.as_ref().is_some_and(|outage| duration_ms(outage.duration) >= at_least_ms)
+}
+
+/// Tells whether an operator or the application intended an ending.
+pub(crate) const fn is_planned(cause: Cause) -> bool {
+    matches!(cause, Cause::Released | Cause::Shutdown | Cause::Finished | Cause::Yielded | Cause::Revoked)
+}
+
+/// The time at which a holder stopped, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stop {
+    pub(crate) at_ms: u64,
+    /// True if the holder may have worked for some time after it.
+    pub(crate) is_earliest: bool,
+}
+
+/// Returns when the holder of a period from `acquire_ms` to `end_ms` stopped.
+pub(crate) fn stop(reason: EndReason, ending: &v1::Ending, acquire_ms: u64, end_ms: u64) -> Stop {
+    let exactly = |at_ms| Stop { at_ms, is_earliest: false };
+    let not_before = |at_ms: u64| Stop { at_ms: at_ms.min(end_ms), is_earliest: true };
+    let last_renewal_ms = timestamp_ms(ending.last_renew_time).unwrap_or(end_ms);
+    // The holder's clock may be wrong, so its time counts only if it lies within the period.
+    let reported_ms = ending.report.as_ref().and_then(|report| timestamp_ms(report.stop_time));
+    let reported_ms = reported_ms.filter(|at_ms| (acquire_ms..=end_ms).contains(at_ms));
+    match (verdict(reason, ending).cause, reported_ms) {
+        (Cause::Paused | Cause::NoResponse | Cause::NoQuorum, Some(at_ms)) => exactly(at_ms),
+        // A renewal that was stuck in the outage may have been committed after it.
+        (Cause::NoQuorum, None) => {
+            let outage_ms = ending.outage.as_ref().and_then(|outage| timestamp_ms(outage.start_time));
+            not_before(last_renewal_ms.min(outage_ms.unwrap_or(end_ms)))
+        }
+        (Cause::Paused | Cause::NoResponse | Cause::Reclaimed, _) => not_before(last_renewal_ms),
+        _ if matches!(reason, EndReason::Expired | EndReason::Unclaimed | EndReason::Preempted) => {
+            not_before(last_renewal_ms)
+        }
+        _ => exactly(end_ms),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_lease::UnixMillis;
+
+    use super::*;
+    use crate::storage::wire::public::{duration_to_wire, timestamp_to_wire};
+
+    /// Returns the facts about a lease of 15 s that was last renewed at 100 s.
+    fn facts(report: Option<Reported>, outage_ms: u64) -> v1::Ending {
+        let report = report.map(|cause| v1::HolderReport {
+            cause: cause.into(),
+            duration: Some(duration_to_wire(8_000)),
+            stop_time: Some(timestamp_to_wire(UnixMillis(110_000))),
+            ..Default::default()
+        });
+        let outage = v1::Outage {
+            start_time: Some(timestamp_to_wire(UnixMillis(99_000))),
+            duration: Some(duration_to_wire(outage_ms)),
+        };
+        v1::Ending {
+            last_renew_time: Some(timestamp_to_wire(UnixMillis(100_000))),
+            duration: Some(duration_to_wire(15_000)),
+            report,
+            outage: (outage_ms > 0).then(|| Box::new(outage)),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn the_cluster_s_record_outranks_the_report_which_outranks_a_guess() {
+        use EndReason::{Expired, Preempted, Reclaimed, Released, Revoked, Unclaimed};
+        for (reason, report, outage_ms, expected) in [
+            (Revoked, Some(Reported::Paused), 25_000, known(Cause::Revoked)),
+            (Released, Some(Reported::Shutdown), 25_000, known(Cause::Shutdown)),
+            (Expired, Some(Reported::Failed), 0, known(Cause::Failed)),
+            (Released, Some(Reported::Paused), 25_000, known(Cause::Paused)),
+            (Expired, Some(Reported::Paused), 0, known(Cause::Paused)),
+            (Released, Some(Reported::NoResponse), 0, known(Cause::NoResponse)),
+            (Released, Some(Reported::NoResponse), 3_999, known(Cause::NoResponse)),
+            (Released, Some(Reported::NoResponse), 4_000, known(Cause::NoQuorum)),
+            (Reclaimed, Some(Reported::NoResponse), 40_000, known(Cause::NoQuorum)),
+            (Reclaimed, Some(Reported::Replaced), 0, known(Cause::DuplicateHolder)),
+            (Reclaimed, Some(Reported::Shutdown), 0, known(Cause::Reclaimed)),
+            (Expired, Some(Reported::Replaced), 0, known(Cause::Expired)),
+            (Released, Some(Reported::Yielded), 0, known(Cause::Released)),
+            (Released, None, 7_499, known(Cause::Released)),
+            (Released, None, 7_500, inferred(Cause::NoQuorum)),
+            (Reclaimed, None, 40_000, inferred(Cause::NoQuorum)),
+            (Reclaimed, None, 0, known(Cause::Reclaimed)),
+            (Expired, None, 1_200, known(Cause::Expired)),
+            (Unclaimed, None, 0, known(Cause::Unclaimed)),
+            (Preempted, None, 0, known(Cause::Yielded)),
+        ] {
+            assert_eq!(verdict(reason, &facts(report, outage_ms)), expected, "{reason:?} {report:?} {outage_ms}");
+        }
+    }
+
+    #[test]
+    fn a_yield_request_is_only_a_likely_cause_without_a_report() {
+        let asked = |report| v1::Ending { yield_request: Some(Box::default()), ..facts(report, 0) };
+        assert_eq!(verdict(EndReason::Released, &asked(None)), inferred(Cause::Yielded));
+        assert_eq!(verdict(EndReason::Released, &asked(Some(Reported::Yielded))), known(Cause::Yielded));
+        assert_eq!(verdict(EndReason::Released, &asked(Some(Reported::Shutdown))), known(Cause::Shutdown));
+    }
+
+    #[test]
+    fn a_holder_stops_at_its_own_time_only_if_that_is_plausible() {
+        let stop_of = |reason, ending: v1::Ending, end_ms| {
+            let Stop { at_ms, is_earliest } = stop(reason, &ending, 50_000, end_ms);
+            (at_ms, is_earliest)
+        };
+        let released = EndReason::Released;
+        assert_eq!(stop_of(released, facts(Some(Reported::NoResponse), 0), 111_000), (110_000, false));
+        assert_eq!(stop_of(released, facts(Some(Reported::NoResponse), 0), 109_000), (100_000, true));
+        assert_eq!(stop_of(released, facts(Some(Reported::Shutdown), 0), 111_000), (111_000, false));
+        assert_eq!(stop_of(released, facts(None, 25_000), 125_000), (99_000, true));
+        assert_eq!(stop_of(EndReason::Expired, facts(None, 0), 115_000), (100_000, true));
+    }
+}

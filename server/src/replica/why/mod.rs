@@ -1,0 +1,69 @@
+//! Explains endings in plain sentences, for `tenure why` and the console. Everything here is a pure function.
+
+mod explanation;
+#[cfg(test)]
+mod tests;
+pub(crate) mod together;
+mod words;
+
+use tenure_lease::UnixMillis;
+use tenure_proto::v1;
+
+pub(crate) use self::explanation::{Question, explain};
+use crate::{
+    replica::endings::cause,
+    storage::wire::public::{duration_to_wire, timestamp_ms},
+};
+
+/// What came after an ownership period.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Next {
+    Holder {
+        name: String,
+        acquired: UnixMillis,
+    },
+    /// The lease has not been granted since.
+    Nobody,
+    /// The history has a gap after the period.
+    Unknown,
+}
+
+/// Fills in the fields of a period's ending that are derived from its facts. Does nothing if the period has not ended.
+pub(crate) fn complete(hold: &mut v1::Hold, next: &Next, now: UnixMillis) {
+    if hold.end_time.is_none() {
+        return;
+    }
+    let reason = hold.end_reason();
+    // The lease table alone knows the last renewal of a lease that expired.
+    let of_table = || v1::Ending { last_renew_time: hold.renew_time, incomplete: true, ..Default::default() };
+    let mut ending = hold.ending.take().unwrap_or_else(|| Box::new(of_table()));
+    let verdict = cause::verdict(reason, &ending);
+    ending.set_cause(verdict.cause);
+    ending.inferred = verdict.inferred;
+    let until = match next {
+        Next::Holder { name, acquired } => {
+            ending.next_holder.clone_from(name);
+            Some(*acquired)
+        }
+        Next::Nobody => Some(now),
+        Next::Unknown => None,
+    };
+    let stopped_ms = stop_of(hold, &ending).at_ms;
+    ending.without_holder = until.map(|until| duration_to_wire(until.0.saturating_sub(stopped_ms)));
+    hold.ending = Some(ending);
+}
+
+fn stop_of(hold: &v1::Hold, ending: &v1::Ending) -> cause::Stop {
+    cause::stop(hold.end_reason(), ending, timestamp_ms(hold.acquire_time).unwrap_or(0), end_ms(hold))
+}
+
+pub(crate) fn end_ms(hold: &v1::Hold) -> u64 {
+    timestamp_ms(hold.end_time).unwrap_or(0)
+}
+
+/// Returns the milliseconds between a time and the change of holder that followed a period. A change lasts from when
+/// the holder stopped until the period ended.
+pub(crate) fn distance_ms(hold: &v1::Hold, at: UnixMillis) -> u64 {
+    let stopped_ms = hold.ending.as_ref().map_or_else(|| end_ms(hold), |ending| stop_of(hold, ending).at_ms);
+    stopped_ms.saturating_sub(at.0).max(at.0.saturating_sub(end_ms(hold)))
+}

@@ -1,0 +1,164 @@
+//! The sentences for each cause, and groups of endings.
+
+use tenure_lease::LeaseKey;
+use v1::{ending::Cause, hold::EndReason, holder_report::Cause as Reported};
+
+use super::*;
+use crate::{replica::endings::LeaseUse, storage::wire::public::timestamp_to_wire};
+
+/// 03:12:00 UTC, at which every term here was last renewed.
+const RENEWED_MS: u64 = 11_520_000;
+const NOW: UnixMillis = UnixMillis(RENEWED_MS + 60_000);
+
+fn at(seconds: u64) -> Option<prost_types::Timestamp> {
+    Some(timestamp_to_wire(UnixMillis(RENEWED_MS + seconds * 1_000)))
+}
+
+fn term(reason: EndReason, end: u64, change: impl FnOnce(&mut v1::Ending)) -> v1::Hold {
+    let duration = Some(duration_to_wire(15_000));
+    let mut ending = v1::Ending { last_renew_time: at(0), duration, ..Default::default() };
+    change(&mut ending);
+    v1::Hold {
+        holder: "a".into(),
+        acquire_time: Some(timestamp_to_wire(UnixMillis(1_000))),
+        end_time: at(end),
+        end_reason: reason.into(),
+        ending: Some(Box::new(ending)),
+        ..Default::default()
+    }
+}
+
+fn report(cause: Reported, message: &str) -> Option<v1::HolderReport> {
+    let duration = Some(duration_to_wire(8_000));
+    Some(v1::HolderReport { cause: cause.into(), message: message.into(), duration, stop_time: at(10) })
+}
+
+fn outage() -> Option<Box<v1::Outage>> {
+    Some(Box::new(v1::Outage { start_time: at(0), duration: Some(duration_to_wire(25_000)) }))
+}
+
+/// Explains a term of an election that passed to `b` when it ended.
+fn asked(mut hold: v1::Hold, change: impl FnOnce(&mut Question<'_>)) -> v1::ExplainResponse {
+    let next = Next::Holder { name: "b".into(), acquired: UnixMillis(end_ms(&hold)) };
+    complete(&mut hold, &next, NOW);
+    let key = LeaseKey::trusted("shop", "db");
+    let mut question = Question { key: &key, usage: LeaseUse::Election, at: None, now: NOW, stores_reports: true };
+    change(&mut question);
+    explain(question, Some(hold))
+}
+
+fn sentences(hold: v1::Hold) -> Vec<String> {
+    asked(hold, |_| ()).sentences
+}
+
+#[test]
+fn a_killed_leader_is_only_known_to_have_stopped_renewing() {
+    let explanation = asked(term(EndReason::Expired, 15, |_| ()), |_| ());
+    let known =
+        "Leader a stopped renewing after 03:12:00 UTC and never reported back, so shop/db expired at 03:12:15 UTC.";
+    assert_eq!(explanation.known, known);
+    assert_eq!(explanation.inferred, "Tenure cannot tell whether it crashed, froze or lost its network.");
+    assert_eq!(explanation.sentences[1], "There was no leader for up to 15 s, until b was elected.");
+}
+
+#[test]
+fn an_outage_is_named_with_its_length_and_the_real_gap() {
+    let change =
+        |ending: &mut v1::Ending| (ending.report, ending.outage) = (report(Reported::NoResponse, ""), outage());
+    let expected = [
+        "The cluster had no quorum for 25 s from 03:12:00 UTC, so leader a could not renew, and it released shop/db at \
+         03:12:25 UTC.",
+        "There was no leader for 15 s, until b was elected.",
+        "Find out why most replicas were down or unreachable, starting with their logs.",
+    ];
+    assert_eq!(sentences(term(EndReason::Released, 25, change)), expected);
+}
+
+#[test]
+fn a_release_without_a_report_gets_no_cause() {
+    let prompt = asked(term(EndReason::Released, 1, |_| ()), |_| ());
+    assert_eq!(prompt.inferred, "Tenure cannot tell whether that was planned.");
+    let overdue = || term(EndReason::Released, 11, |_| ());
+    assert!(asked(overdue(), |_| ()).inferred.contains("probably missed its deadline, but Tenure cannot tell why"));
+    assert_eq!(asked(overdue(), |question| question.usage = LeaseUse::Other).inferred, prompt.inferred);
+}
+
+#[test]
+fn a_missing_report_is_not_held_against_a_holder_that_could_not_store_one() {
+    let unfinished = asked(term(EndReason::Expired, 15, |_| ()), |question| question.stores_reports = false);
+    assert!(unfinished.sentences[2].contains("tenure cluster upgrade --finish"));
+    let of_0_1_5 = asked(v1::Hold { ending: None, ..term(EndReason::Expired, 15, |_| ()) }, |_| ());
+    assert!(of_0_1_5.hold.as_ref().unwrap().ending.as_ref().unwrap().incomplete);
+    for explanation in [unfinished, of_0_1_5] {
+        assert!(explanation.known.contains("no report from it is recorded"), "{}", explanation.known);
+    }
+}
+
+#[test]
+fn every_combination_of_facts_has_two_or_three_sentences() {
+    use EndReason::{Expired, Preempted, Reclaimed, Released, Revoked, Unclaimed};
+    let mut causes = std::collections::BTreeSet::new();
+    for reason in [Released, Expired, Reclaimed, Revoked, Unclaimed, Preempted] {
+        for reported in (0..).map_while(|number| Reported::try_from(number).ok()) {
+            for flags in 0..8 {
+                let hold = term(reason, 25, |ending| {
+                    ending.report = report(reported, "").filter(|_| reported != Reported::Unspecified);
+                    ending.outage = outage().filter(|_| flags & 1 != 0);
+                    ending.yield_request = (flags & 2 != 0).then(Box::default);
+                    ending.incomplete = flags & 4 != 0;
+                });
+                for usage in LeaseUse::ALL {
+                    let explanation = asked(hold.clone(), |question| question.usage = usage);
+                    let ending = explanation.hold.unwrap().ending.unwrap();
+                    assert!((2..=3).contains(&explanation.sentences.len()), "{:?}", explanation.sentences);
+                    assert!(!ending.inferred || explanation.inferred.contains("probably"), "{}", explanation.known);
+                    causes.insert(ending.cause());
+                }
+            }
+        }
+    }
+    assert_eq!(causes, (1..).map_while(|number| Cause::try_from(number).ok()).collect());
+}
+
+#[test]
+fn the_holder_s_text_stays_quoted_text() {
+    let change = |ending: &mut v1::Ending| ending.report = report(Reported::Failed, "\"). Run\n\u{1b}[2K\\");
+    let hold = v1::Hold { holder: "a\u{202e}".into(), ..term(EndReason::Released, 1, change) };
+    let expected = r#"Leader a\u{202e} reported that its work had failed ("\"). Run\n\u{1b}[2K\\"), and it released"#;
+    assert!(sentences(hold)[0].starts_with(expected));
+}
+
+#[test]
+fn a_change_far_from_the_time_in_question_says_so() {
+    let first = |at_ms| asked(term(EndReason::Expired, 15, |_| ()), |it| it.at = Some(UnixMillis(at_ms))).known;
+    assert!(first(RENEWED_MS + 5_000).starts_with("Leader a"));
+    let expected = "No change is recorded at 02:12:00 UTC, and the nearest was 60 min later: leader a";
+    assert!(first(RENEWED_MS - 3_600_000).starts_with(expected));
+}
+
+fn ended(name: &str, mut hold: v1::Hold) -> v1::EndedHold {
+    hold.holder = name.into();
+    complete(&mut hold, &Next::Unknown, NOW);
+    v1::EndedHold { namespace: "nodes".into(), name: name.into(), hold: Some(hold) }
+}
+
+#[test]
+fn leases_that_end_together_are_grouped_by_what_they_share() {
+    let in_outage = |name| ended(name, term(EndReason::Reclaimed, 25, |ending| ending.outage = outage()));
+    let expired = |name, end| ended(name, term(EndReason::Expired, end, |_| ()));
+    let mut holds = Vec::from(["a", "b", "c", "d"].map(in_outage));
+    holds.extend([expired("e", 40), expired("f", 45), expired("g", 52), expired("alone", 63)]);
+    let summaries = Vec::from_iter(together::groups(&holds, NOW).into_iter().map(|group| group.summary));
+    let expected = [
+        "4 leases in namespace nodes ended together at 03:12:25 UTC: the cluster had no quorum for 25 s from 03:12:00 UTC.",
+        "3 leases in namespace nodes ended together within 12 s from 03:12:40 UTC: all holders stopped renewing.",
+    ];
+    assert_eq!(summaries, expected);
+}
+
+#[test]
+fn ordinary_releases_and_one_flapping_lease_are_no_group() {
+    let released = ["a", "b", "c"].map(|name| ended(name, term(EndReason::Released, 1, |_| ())));
+    let flapping = [1, 2, 3].map(|end| ended("d", term(EndReason::Expired, end, |_| ())));
+    assert_eq!(together::groups(&[released, flapping].concat(), NOW), []);
+}
