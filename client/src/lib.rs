@@ -167,6 +167,8 @@ pub use calls::{
 };
 #[doc(hidden)]
 pub use first_release::*;
+#[doc(hidden)]
+pub use held::report::StopCause;
 pub use held::{
     attempt::{LeaseAttempt, Step},
     cancellation::Cancellation,

@@ -13,7 +13,7 @@
 use std::{
     fmt,
     sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 /// A source of elapsed time. Simulators and tests have their own.
@@ -143,6 +143,12 @@ impl HolderClock {
 
     pub(crate) fn follows_real_time(&self) -> bool {
         self.source.follows_real_time()
+    }
+
+    /// Returns the time of day for a report, or `None` under a simulated clock. No decision may depend on it.
+    #[expect(clippy::disallowed_methods, reason = "this file reads the clocks")]
+    pub(crate) fn wall_time(&self) -> Option<SystemTime> {
+        self.follows_real_time().then(SystemTime::now)
     }
 
     fn drift(&self) -> MutexGuard<'_, Drift> {

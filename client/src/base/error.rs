@@ -71,6 +71,8 @@ pub struct Failure {
     /// The causes of earlier attempts, each with the first endpoint that had it.
     #[doc(hidden)]
     pub earlier_causes: BTreeMap<Cause, String>,
+    /// The reason of the last earlier renewal attempt that a replica rejected.
+    pub(crate) earlier_reason: Option<String>,
     /// Set if there was no connection, so that no server can have seen the call.
     pub(crate) unsent: bool,
     /// Set if the transport made up the failure when the connection broke. Its code is then a guess, and not the
@@ -180,6 +182,7 @@ impl Failure {
             earlier: Vec::new(),
             cause: None,
             earlier_causes: BTreeMap::new(),
+            earlier_reason: None,
             unsent: false,
             local: false,
             wrong_setting: false,
@@ -233,6 +236,11 @@ impl Failure {
             failure.message = format!("cannot connect: {REQUIRES_TLS}");
         }
         failure
+    }
+
+    /// Returns the reason of the last error that a replica returned, even if later attempts got no response.
+    pub(crate) fn last_reason(&self) -> Option<&str> {
+        self.reason.as_deref().or(self.earlier_reason.as_deref())
     }
 
     /// Tells whether something else than the port for clients has answered. That port gives a reason for a call that it

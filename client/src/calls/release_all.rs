@@ -40,8 +40,9 @@ impl Client {
         // The places end first, so that no shard comes back.
         let closed = all_done(groups).await;
         let keepalive = self.keepalive();
-        let (idle, working): (Vec<_>, Vec<_>) =
-            keepalive.holds().await.into_iter().partition(|hold| hold.callback() == Callback::None);
+        let holds = keepalive.holds().await;
+        holds.iter().for_each(|hold| hold.note_closing());
+        let (idle, working): (Vec<_>, Vec<_>) = holds.into_iter().partition(|hold| hold.callback() == Callback::None);
         let stop_work = |hold: Arc<Hold>| {
             hold.announce_release();
             keepalive.forget(hold.token);

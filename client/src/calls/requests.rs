@@ -8,7 +8,8 @@ use std::{
 };
 
 use tenure_proto::v1::{
-    DeleteRequest, GetRequest, HistoryRequest, ListRequest, PutRequest, ReleaseRequest, WatchRequest,
+    DeleteRequest, GetRequest, HistoryRequest, HolderReport, ListRequest, PutRequest, ReleaseRequest, WatchRequest,
+    holder_report::Cause,
 };
 
 use crate::{
@@ -407,7 +408,10 @@ impl IntoFuture for ReleaseLease {
     type Output = Result<ReleaseOutcome, Error>;
     type IntoFuture = Response<ReleaseOutcome>;
 
-    fn into_future(self) -> Self::IntoFuture {
+    fn into_future(mut self) -> Self::IntoFuture {
+        if self.request.token != 0 {
+            self.request.report = Some(HolderReport { cause: Cause::Released.into(), ..HolderReport::default() });
+        }
         Box::pin(async move { Ok(convert::release_outcome(self.raw.release(self.request).await?.outcome())) })
     }
 }

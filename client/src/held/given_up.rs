@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use tenure_proto::v1::ReleaseRequest;
 use tokio::runtime::Handle;
 
-use crate::{base::error::Error, raw::client::RawClient};
+use crate::{base::error::Error, held::hold::Hold, raw::client::RawClient};
 
 /// The longest pause between two calls, each of which lasts for the request timeout during an outage.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -35,6 +35,26 @@ pub(crate) fn release_until_answered(raw: &RawClient, request: ReleaseRequest, d
         }
     };
     runtime.spawn(async move { tokio::time::timeout(delay.saturating_add(MAX_TIME), releasing).await.is_ok() });
+}
+
+/// Sends the report of a hold that has ended in the cluster, in a best-effort background release of its token.
+pub(crate) fn send_report(raw: &RawClient, hold: &Hold) {
+    let Ok(runtime) = Handle::try_current() else { return };
+    let Some(report) = hold.report() else { return };
+    let request = ReleaseRequest {
+        namespace: hold.namespace.clone(),
+        name: hold.name.clone(),
+        token: hold.token,
+        report: Some(report),
+        ..ReleaseRequest::default()
+    };
+    let own = raw.clone();
+    let sending = async move {
+        let _turn = own.transport().late_releases.acquire().await;
+        own.release(request).await.is_ok()
+    };
+    let limit = raw.transport().request_timeout;
+    raw.transport().cleanups.spawn_on(async move { tokio::time::timeout(limit, sending).await.is_ok() }, &runtime);
 }
 
 pub(crate) fn is_unanswered<T>(outcome: &Result<T, Error>) -> bool {

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use tenure_proto::v1::HolderReport;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -18,6 +19,7 @@ use crate::{
         error::Error,
         info::{EndReason, HoldResult},
     },
+    held::report::{self, Facts, NextRenewal, StopCause},
     raw::{hedging::Urgency, renew::RenewStream},
 };
 
@@ -152,6 +154,20 @@ struct State {
     renewing_on: Option<RenewStream>,
     result: Option<Box<HoldResult>>,
     callback: Callback,
+    next_renewal: NextRenewal,
+    /// The report of a missed deadline, from the moment at which it was noticed.
+    missed: Option<Box<HolderReport>>,
+    stop: Option<StopCause>,
+    /// Set if the client, the shard worker or the heartbeat is closing.
+    is_closing: bool,
+    report: Report,
+}
+
+/// The report that all releases of a hold carry.
+#[derive(Debug)]
+enum Report {
+    Undecided,
+    Decided(Option<Box<HolderReport>>),
 }
 
 /// The state of the work that an election runs under a hold.
@@ -190,6 +206,11 @@ impl Hold {
             renewing_on: None,
             result: None,
             callback: Callback::None,
+            next_renewal: NextRenewal::after(sent, terms.renew_every),
+            missed: None,
+            stop: None,
+            is_closing: false,
+            report: Report::Undecided,
         };
         let (state, ended, yield_requested) = (Mutex::new(state), CancellationToken::new(), CancellationToken::new());
         Self { namespace, name, holder, token, terms, clock, state, ended, yield_requested }
@@ -279,6 +300,41 @@ impl Hold {
         self.state().result = Some(Box::new(result));
     }
 
+    pub(crate) fn set_stop_cause(&self, cause: StopCause) {
+        self.state().stop = Some(cause);
+    }
+
+    /// Notes that the client, the shard worker or the heartbeat is closing.
+    pub(crate) fn note_closing(&self) {
+        self.state().is_closing = true;
+    }
+
+    /// Makes the releases carry no report, for example because the application never received the lease.
+    pub(crate) fn omit_report(&self) {
+        self.state().report = Report::Decided(None);
+    }
+
+    /// Returns the report for a release. The first call decides it.
+    pub(crate) fn report(&self) -> Option<HolderReport> {
+        // No timer may have noticed a missed deadline yet.
+        let lost = self.lost();
+        let mut state = self.state();
+        if let Report::Decided(report) = &state.report {
+            return report.as_deref().cloned();
+        }
+        let report = report::choose(Facts {
+            missed: state.missed.as_deref(),
+            ended: if let Some(LostReason::Ended { reason }) = lost { Some(reason) } else { None },
+            is_unrenewed: matches!(lost, Some(LostReason::NotRenewed(_))),
+            stop: state.stop.as_ref(),
+            result: state.result.as_deref(),
+            is_closing: state.is_closing,
+            was_asked_to_yield: state.yield_at.is_some(),
+        });
+        state.report = Report::Decided(report.clone().map(Box::new));
+        report
+    }
+
     pub(crate) fn callback(&self) -> Callback {
         self.state().callback
     }
@@ -312,9 +368,15 @@ impl Hold {
         (!state.released).then(|| self.clock.readings().elapsed_max(state.deadline))
     }
 
-    /// Notes that a renewal was sent on this stream.
-    pub(crate) fn renewing_on(&self, stream: &RenewStream) {
+    /// Notes that the next renewal is due at this time, and not after the usual interval.
+    pub(crate) fn expect_renewal_at(&self, due: Readings) {
+        self.state().next_renewal.reschedule(due);
+    }
+
+    /// Notes that a renewal was sent on this stream at `now`.
+    pub(crate) fn renewing_on(&self, stream: &RenewStream, now: Readings) {
         let mut state = self.state();
+        state.next_renewal.note_attempt(now);
         state.renewing_on = state.lost.is_none().then(|| stream.clone());
     }
 
@@ -334,6 +396,7 @@ impl Hold {
         // With bug_counts_from_answer the duration counts from the arrival of the answer, and so lasts too long by the
         // time that the answer took (Kleppmann on Redlock; etcd's clientv3 keep-alives).
         let sent = if bug!("bug_counts_from_answer") { now } else { sent };
+        state.next_renewal = NextRenewal::after(sent, self.terms.renew_every.min(duration / 3));
         let deadline = sent.plus(safe_duration(duration));
         if now.until(deadline) > now.until(state.deadline) {
             state.deadline = deadline;
@@ -369,6 +432,12 @@ impl Hold {
     fn end(&self, reason: LostReason, is_released: bool) {
         let mut state = self.state();
         let is_loss = state.lost.is_none() && matches!(reason, LostReason::NotRenewed(_) | LostReason::Ended { .. });
+        if state.lost.is_none() && self.until_stop(&state).is_zero() {
+            let error = if let LostReason::NotRenewed(error) = &reason { error } else { &state.error };
+            let code = error.as_ref().and_then(|error| error.failure().last_reason());
+            let missed = state.next_renewal.missed(&self.clock, state.deadline, self.terms.stop_before, code);
+            state.missed = Some(Box::new(missed));
+        }
         state.released |= is_released;
         state.lost.get_or_insert_with(|| reason.clone());
         state.renewing_on = None;
@@ -383,8 +452,13 @@ impl Hold {
 
 #[cfg(test)]
 mod tests {
+    use tenure_proto::v1::holder_report::Cause;
+
     use super::*;
-    use crate::{base::clock::Clock as _, vectors::ManualClock};
+    use crate::{
+        base::{clock::Clock as _, code::Code, error::Failure},
+        vectors::ManualClock,
+    };
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -461,6 +535,50 @@ mod tests {
         assert_eq!(hold.until_deadline(), Duration::from_millis(9_979));
         hold.lose(LostReason::Released);
         assert!(hold.until_deadline().is_zero());
+    }
+
+    #[test]
+    fn pause_is_measured_when_it_is_first_noticed() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, 3 * SECOND);
+        clock.advance(20 * SECOND);
+        hold.lose(LostReason::Ended { reason: EndReason::Expired });
+        clock.advance(5 * SECOND);
+        let report = hold.report().unwrap();
+        assert_eq!((report.cause(), report.duration), (Cause::Paused, (19 * SECOND).try_into().ok()));
+        assert_eq!(report.stop_time, None, "a simulated clock has no time of day");
+    }
+
+    #[test]
+    fn failed_renewals_are_reported_with_the_last_reason_of_a_replica() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, 3 * SECOND);
+        clock.advance(SECOND);
+        hold.state().next_renewal.note_attempt(clock.readings());
+        let failure = Failure::new("renew".into(), "a:1".into(), Code::Unavailable, "cannot connect".into());
+        hold.failed(&Error::NotApplied(Box::new(Failure { earlier_reason: Some("NO_RAFT_LEADER".into()), ..failure })));
+        clock.advance(6 * SECOND);
+        let report = hold.report().unwrap();
+        assert_eq!((report.cause(), report.message.as_str()), (Cause::NoResponse, "NO_RAFT_LEADER"));
+    }
+
+    #[test]
+    fn shutdown_of_the_runtime_is_no_missed_deadline() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, Duration::ZERO);
+        hold.not_renewed();
+        clock.advance(20 * SECOND);
+        assert_eq!(hold.report(), None);
+    }
+
+    #[test]
+    fn repeated_release_has_the_same_report() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, Duration::ZERO);
+        assert_eq!(hold.report().unwrap().cause(), Cause::Released);
+        hold.set_stop_cause(StopCause::Shutdown);
+        clock.advance(20 * SECOND);
+        assert_eq!(hold.report().unwrap().cause(), Cause::Released);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BinaryHeap, HashMap},
+    collections::{BinaryHeap, HashMap, HashSet},
     sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
@@ -28,7 +28,10 @@ use crate::{
         per_runtime::PerRuntime,
         sleeper::Sleeper,
     },
-    held::hold::{Hold, LostReason},
+    held::{
+        given_up::send_report,
+        hold::{Hold, LostReason},
+    },
     raw::{
         client::RawClient,
         hedging::{Answered, Urgency},
@@ -69,7 +72,8 @@ pub(crate) enum FirstRenewal {
 
 #[derive(Debug)]
 enum Command {
-    Keep(Arc<Hold>, FirstRenewal),
+    /// Renews a hold, which has this number if it is a shard or a sublease.
+    Keep(Arc<Hold>, Option<u32>, FirstRenewal),
     Forget(u64),
     List(oneshot::Sender<Vec<Arc<Hold>>>),
 }
@@ -115,8 +119,11 @@ impl Keepalive {
     }
 
     /// Renews a hold from now on, and gives it up when that fails for too long.
-    pub(crate) fn keep(&self, hold: &Arc<Hold>, first: FirstRenewal) {
-        if !self.send(Command::Keep(Arc::clone(hold), first)) {
+    pub(crate) fn keep(&self, hold: &Arc<Hold>, number: Option<u32>, first: FirstRenewal) {
+        if let FirstRenewal::At(due) = first {
+            hold.expect_renewal_at(due);
+        }
+        if !self.send(Command::Keep(Arc::clone(hold), number, first)) {
             hold.not_renewed();
         }
     }
@@ -155,6 +162,14 @@ struct Kept {
     due: Option<Duration>,
     /// The time of the timer that counts. Earlier timers of the hold are left over and mean nothing.
     next: Duration,
+    number: Option<u32>,
+}
+
+impl Kept {
+    /// Returns what a hold has in common with the one that reclaims it.
+    fn identity(&self) -> (&str, &str, Option<u32>, &str) {
+        (&self.hold.namespace, &self.hold.name, self.number, &self.hold.holder)
+    }
 }
 
 /// The answer to one message, with the tokens that it renews.
@@ -219,7 +234,7 @@ impl Task {
 
     fn apply(&mut self, command: Command) {
         match command {
-            Command::Keep(hold, first) => {
+            Command::Keep(hold, number, first) => {
                 let due = Some(match first {
                     FirstRenewal::IntervalAfter(sent) => {
                         sent.elapsed_max(self.base)
@@ -228,7 +243,7 @@ impl Task {
                     FirstRenewal::At(time) => time.elapsed_max(self.base),
                 });
                 let token = hold.token;
-                self.kept.insert(token, Kept { hold, due, next: Duration::ZERO });
+                self.kept.insert(token, Kept { hold, due, next: Duration::ZERO, number });
                 self.set_timer(token);
             }
             Command::Forget(token) => {
@@ -274,7 +289,7 @@ impl Task {
             let early = BATCH_WINDOW.min(kept.hold.terms.renew_every / 10);
             if kept.due.is_some_and(|due| due <= now + early) {
                 kept.due = None;
-                kept.hold.renewing_on(stream);
+                kept.hold.renewing_on(stream, self.base.plus(now));
                 limit = limit.min(left);
                 interval = interval.min(kept.hold.terms.renew_every);
                 due.push(token);
@@ -294,6 +309,7 @@ impl Task {
     fn answered(&mut self, answer: Result<BatchAnswer, JoinError>) {
         // These tasks do not panic, and nobody aborts them while this one runs.
         let Ok(BatchAnswer { tokens, answer }) = answer else { return };
+        let mut reclaimed = Vec::new();
         for (at, token) in tokens.into_iter().enumerate() {
             let Some(kept) = self.kept.get_mut(&token) else { continue };
             let result =
@@ -316,10 +332,27 @@ impl Task {
                 Ok(None) => self.failed(token, &missing_result()),
                 Err(error) => self.failed(token, error),
             }
-            if self.kept.get(&token).is_some_and(|kept| kept.hold.lost().is_some()) {
-                self.kept.remove(&token);
+            match self.kept.get(&token).and_then(|kept| kept.hold.lost()) {
+                Some(LostReason::Ended { reason: EndReason::Reclaimed }) => reclaimed.extend(self.kept.remove(&token)),
+                Some(_) => drop(self.kept.remove(&token)),
+                None => self.set_timer(token),
+            }
+        }
+        self.report_replaced(&reclaimed);
+    }
+
+    /// Tells the cluster that these holders were still running, unless this client has reclaimed their leases itself.
+    fn report_replaced(&self, reclaimed: &[Kept]) {
+        if reclaimed.is_empty() {
+            return;
+        }
+        let held: HashSet<_> = self.kept.values().map(Kept::identity).collect();
+        let raw = RawClient::new(Arc::clone(&self.transport));
+        for kept in reclaimed {
+            if held.contains(&kept.identity()) {
+                kept.hold.omit_report();
             } else {
-                self.set_timer(token);
+                send_report(&raw, &kept.hold);
             }
         }
     }
@@ -349,7 +382,7 @@ impl Drop for Task {
         // the sender of a later one notices by itself.
         self.commands.close();
         while let Ok(command) = self.commands.try_recv() {
-            if let Command::Keep(hold, _) = command {
+            if let Command::Keep(hold, ..) = command {
                 hold.not_renewed();
             }
         }
@@ -389,7 +422,7 @@ mod tests {
                 };
                 let due = group["due_in_ms"].as_i64().map(|ms| Duration::from_millis((3_600_000 + ms).unsigned_abs()));
                 let hold = Arc::new(clock.hold(token, terms, HOUR));
-                task.kept.insert(token, Kept { hold, due, next: Duration::ZERO });
+                task.kept.insert(token, Kept { hold, due, next: Duration::ZERO, number: None });
                 task.set_timer(token);
             }
             let answers = runtime().block_on(async {

@@ -24,9 +24,10 @@ use crate::{
     },
     held::{
         cancellation::Cancellation,
-        given_up::{is_unanswered, release_until_answered},
+        given_up::{is_unanswered, release_until_answered, send_report},
         hold::{Hold, LostReason},
         keepalive::{FirstRenewal, Keepalive},
+        report::StopCause,
         stall,
     },
     raw::{bid::check_successor, client::RawClient},
@@ -73,7 +74,7 @@ impl Lease {
         first: FirstRenewal,
     ) -> Self {
         let hold = Arc::new(hold);
-        keepalive.keep(&hold, first);
+        keepalive.keep(&hold, number, first);
         let is_real_time = raw.transport().clock.follows_real_time();
         Self {
             _stall_monitor: is_real_time.then(|| stall::monitor(Arc::clone(&hold), Arc::clone(&keepalive))),
@@ -251,9 +252,11 @@ impl Lease {
                 }
                 Some((Answer::Lost(lost), attempts)) => {
                     is_in_doubt = attempts > 1;
-                    self.end(LostReason::Ended {
-                        reason: convert::end_reason(lost.reason).unwrap_or(EndReason::Other),
-                    });
+                    let reason = convert::end_reason(lost.reason).unwrap_or(EndReason::Other);
+                    self.end(LostReason::Ended { reason });
+                    if reason == EndReason::Reclaimed {
+                        send_report(&self.raw, &self.hold);
+                    }
                 }
                 None => is_in_doubt = true,
             }
@@ -269,6 +272,24 @@ impl Lease {
     /// A shard that is released with a failure pauses, and goes to another worker if there is one.
     pub fn set_result(&self, result: HoldResult) {
         self.hold.set_result(result);
+    }
+
+    /// Tells why the work has stopped, for the report that the release carries. The last call before that counts.
+    #[doc(hidden)]
+    pub fn set_stop_cause(&self, cause: StopCause) {
+        self.hold.set_stop_cause(cause);
+    }
+
+    /// Returns the report for a release that the caller sends itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn report(&self) -> Option<v1::HolderReport> {
+        self.hold.report()
+    }
+
+    /// Sends the report of a hold that a newer one has replaced.
+    pub(crate) fn send_report(&self) {
+        send_report(&self.raw, &self.hold);
     }
 
     /// Names the due time of the run after this one, so that the job is overdue if nobody makes that run. It is sent
@@ -342,7 +363,14 @@ impl Lease {
     }
 
     /// Ends the hold here at once, and releases it in the background. Without a runtime it is left to run out.
-    pub(crate) fn release_in_background(&self) -> Option<JoinHandle<Result<(), Error>>> {
+    #[doc(hidden)]
+    pub fn release_in_background(&self) {
+        self.begin_release(release_of(&self.hold)).spawn();
+    }
+
+    /// Releases a lease that the application never received, in the background and without a report.
+    pub(crate) fn release_unused(&self) -> Option<JoinHandle<Result<(), Error>>> {
+        self.hold.omit_report();
         self.begin_release(release_of(&self.hold)).spawn()
     }
 
@@ -430,7 +458,7 @@ impl Drop for UnfinishedRelease {
 fn release_of(hold: &Hold) -> ReleaseRequest {
     let (namespace, name) = (hold.namespace.clone(), hold.name.clone());
     let result = hold.result().map(convert::wire_result);
-    ReleaseRequest { namespace, name, token: hold.token, result, ..ReleaseRequest::default() }
+    ReleaseRequest { namespace, name, token: hold.token, result, report: hold.report(), ..ReleaseRequest::default() }
 }
 
 /// The number of releases that are under way at a time. A replica limits the calls of one connection.

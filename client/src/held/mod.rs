@@ -6,6 +6,7 @@ pub(crate) mod given_up;
 pub(crate) mod hold;
 pub(crate) mod keepalive;
 pub(crate) mod lease;
+pub(crate) mod report;
 pub(crate) mod shard_place;
 pub(crate) mod shard_worker;
 pub(crate) mod stall;

@@ -23,6 +23,7 @@ use crate::{
         hold::{Hold, HoldKey, LostReason, Terms},
         keepalive::{FirstRenewal, Keepalive},
         lease::{Lease, MAX_RELEASES, release_holds},
+        report::StopCause,
     },
     raw::{acquire::release_of, client::RawClient},
 };
@@ -142,6 +143,7 @@ impl Worker {
                 Some(Answer::Lost(_)) | None => {}
             }
         }
+        unwanted.iter().for_each(|hold| hold.omit_report());
         // A shard that cannot be released runs out by itself, because nobody renews it.
         let _ = release_holds(&self.raw, &self.keepalive, &unwanted).await;
     }
@@ -174,6 +176,7 @@ impl Worker {
     async fn watch_untaken(self: Arc<Self>, hold: Arc<Hold>) {
         hold.ended().run_until_cancelled(hold.yield_requested().cancelled()).await;
         let Some(_shard) = self.state().untaken.remove(&hold.token) else { return };
+        hold.omit_report();
         let _permit = self.releases.acquire().await;
         if !hold.until_deadline().is_zero() {
             let _ = release_holds(&self.raw, &self.keepalive, &[hold]).await;
@@ -193,8 +196,9 @@ impl Worker {
                     if shard.is_held() && shard.yield_in().is_none() {
                         return Ok(Some(shard));
                     }
+                    shard.hold().omit_report();
                     if !shard.remaining().is_zero() {
-                        shard.release_in_background();
+                        shard.release_unused();
                     }
                 }
             }
@@ -213,6 +217,9 @@ impl Worker {
 
     /// Stops the worker because of an error, and leaves in the background.
     pub(crate) fn fail(self: &Arc<Self>, error: Error) {
+        let is_replaced = error.reason() == Some("RECLAIMED");
+        let cause = if is_replaced { StopCause::Replaced } else { StopCause::Failed("error".into()) };
+        self.holds().iter().for_each(|hold| hold.set_stop_cause(cause.clone()));
         self.note_failure(error);
         self.raw.transport().cleanups.spawn(Arc::clone(self).wind_up(Ending::Leave));
     }
@@ -229,6 +236,7 @@ impl Worker {
         state.keeps_shards |= ending == Ending::Keep;
         self.stopped.cancel();
         drop(state);
+        self.note_closing();
         if ending == Ending::Keep {
             drop(self.take_untaken());
             self.holds().iter().for_each(|hold| self.lose(hold, LostReason::Dropped));
@@ -240,6 +248,7 @@ impl Worker {
     pub(crate) fn abandon(&self) {
         self.stopped.cancel();
         drop(self.take_untaken());
+        self.note_closing();
         self.ask_to_yield();
     }
 
@@ -274,13 +283,21 @@ impl Worker {
 
     fn take_untaken(&self) -> Vec<Lease> {
         let untaken = std::mem::take(&mut self.state().untaken);
-        untaken.values().for_each(|(_, watcher)| watcher.abort());
+        for (shard, watcher) in untaken.values() {
+            watcher.abort();
+            shard.hold().omit_report();
+        }
         untaken.into_values().map(|(shard, _)| shard).collect()
     }
 
     /// Returns the newest hold of each number, which may have ended.
     fn holds(&self) -> Vec<Arc<Hold>> {
         self.state().newest.values().filter_map(|(_, hold)| hold.clone()).collect()
+    }
+
+    /// Makes the shards report a shutdown, and not the yield request with which this worker stops them.
+    fn note_closing(&self) {
+        self.holds().iter().for_each(|hold| hold.note_closing());
     }
 
     fn ask_to_yield(&self) {

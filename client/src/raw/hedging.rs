@@ -404,7 +404,10 @@ impl Pipeline {
             self.unreachable.remove(link.address());
         }
         self.unanswered.values_mut().for_each(|unanswered| unanswered.was_tried |= !failure.unsent);
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(failure.clone());
+        let mut trouble = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
+        let earlier_reason = trouble.as_ref().and_then(Failure::last_reason).map(str::to_owned);
+        *trouble = Some(Failure { earlier_reason, ..failure.clone() });
+        drop(trouble);
         let backoff = match self.retry.judge(failure) {
             Ok((backoff, failure)) => {
                 self.retry.remember(failure);

@@ -214,6 +214,8 @@ struct Task {
 impl Task {
     async fn run(mut self) -> Result<(), Error> {
         let stop = self.stop.clone();
+        // A release would show the node as having left, so the report of a missed deadline waits for the next grant.
+        let mut given_up: Option<Lease> = None;
         loop {
             let lease = tokio::select! {
                 () = stop.cancelled() => break,
@@ -225,10 +227,14 @@ impl Task {
                     }
                 },
             };
+            if let Some(old) = given_up.take() {
+                old.send_report();
+            }
             self.hold.send_replace(Some(Arc::clone(lease.hold())));
             self.status.send_replace(HeartbeatStatus::Beating { token: lease.token() });
             tokio::select! {
                 () = stop.cancelled() => {
+                    lease.hold().note_closing();
                     let released = lease.release().await;
                     self.status.send_replace(HeartbeatStatus::Stopped(None));
                     return released;
@@ -242,6 +248,7 @@ impl Task {
                     self.status.send_replace(HeartbeatStatus::Lost(reason));
                 }
             }
+            given_up = lease.hold().is_given_up().then_some(lease);
         }
         self.status.send_replace(HeartbeatStatus::Stopped(None));
         Ok(())

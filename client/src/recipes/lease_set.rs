@@ -264,7 +264,7 @@ impl LeaseSetAttempt {
         if let (Some(attempt), Ok(runtime)) = (self.attempt.take(), tokio::runtime::Handle::try_current()) {
             self.releases.push(self.transport.cleanups.spawn_on(attempt.give_up(), &runtime));
         }
-        self.releases.extend(self.held.drain(..).filter_map(|lease| lease.release_in_background()));
+        self.releases.extend(self.held.drain(..).filter_map(|lease| lease.release_unused()));
     }
 
     /// Waits for the releases that are under way, and returns the error of one that has failed.

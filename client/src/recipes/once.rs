@@ -178,7 +178,7 @@ struct Uncompleted(Option<Lease>);
 
 impl Drop for Uncompleted {
     fn drop(&mut self) {
-        self.0.as_ref().map(Lease::release_in_background);
+        self.0.as_ref().map(Lease::release_unused);
     }
 }
 
@@ -224,7 +224,10 @@ impl RunAttempt {
     /// The errors of [`LeaseAttempt::give_up`].
     pub async fn give_up(mut self) -> Result<(), Error> {
         match self.uncompleted.0.take() {
-            Some(run) => run.release().await,
+            Some(run) => {
+                run.hold().omit_report();
+                run.release().await
+            }
             None => self.attempt.give_up().await,
         }
     }

@@ -16,7 +16,7 @@ use crate::{
         error::Error,
         info::{EndReason, HoldResult},
     },
-    held::{cancellation::Cancellation, hold::LostReason, lease::Lease},
+    held::{cancellation::Cancellation, hold::LostReason, lease::Lease, report::StopCause},
     recipes::{
         candidate_health::CandidateHealth,
         election::LeaderElection,
@@ -150,6 +150,9 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
                     if matches!(event, Event::Ended { result: WorkEnd::Ok, clean: true }) && work.has_returned {
                         lease.note_success();
                     }
+                    if let Some(cause) = stop_cause(policy.reason(), callback_panic.is_some(), event) {
+                        lease.set_stop_cause(cause);
+                    }
                     let error = final_error(election, then, work_error).or(callback_panic);
                     return Decision { release, then, reason: policy.reason(), error };
                 }
@@ -172,6 +175,21 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
 fn loss_event(lease: &Lease, reason: &LostReason) -> Event {
     let revoked = matches!(reason, LostReason::Ended { reason: EndReason::Revoked });
     Event::Lost { remaining: lease.remaining(), revoked }
+}
+
+/// Returns why a term ended with this event, or `None` after a loss, which the lease itself explains.
+fn stop_cause(reason: Option<Reason>, has_callback_panicked: bool, last: Event) -> Option<StopCause> {
+    Some(match (reason, last) {
+        (Some(Reason::Lost), _) => return None,
+        // The policy treats the panic of a callback as a shutdown.
+        _ if has_callback_panicked => StopCause::Failed("panic".into()),
+        (Some(Reason::Shutdown), _) => StopCause::Shutdown,
+        (Some(Reason::Unhealthy), _) => StopCause::Unhealthy,
+        (Some(Reason::Yield), _) => StopCause::Yielded,
+        (None, Event::Ended { result: WorkEnd::Error, .. }) => StopCause::Failed("error".into()),
+        (None, Event::Ended { result: WorkEnd::Fatal, .. }) => StopCause::Failed("panic".into()),
+        (None, _) => StopCause::Finished,
+    })
 }
 
 /// Returns the error with which the call fails. Any other error of the work is logged.
