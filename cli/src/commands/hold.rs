@@ -449,6 +449,11 @@ pub(crate) async fn renew(client: &Client, printer: Printer, namespace: &str, ar
     }
 }
 
+/// Returns the report of a release by token, for which no further reason is known.
+pub(crate) fn released_report() -> v1::HolderReport {
+    v1::HolderReport { cause: v1::holder_report::Cause::Released.into(), ..Default::default() }
+}
+
 pub(crate) async fn release(
     client: &Client,
     printer: Printer,
@@ -464,6 +469,7 @@ pub(crate) async fn release(
         request_id: args.request_id.unwrap_or_default(),
         holder,
         successor: args.to.unwrap_or_default(),
+        report: args.token.map(|_| released_report()),
         ..Default::default()
     };
     let has_successor = !request.successor.is_empty();

@@ -6,7 +6,7 @@
 
 use std::{ops::ControlFlow, pin::pin, process::ExitStatus};
 
-use tenure_client::{Client, HoldResult, LostReason};
+use tenure_client::{Client, HoldResult, LostReason, StopCause};
 use tokio::time::sleep;
 
 use super::{
@@ -158,7 +158,21 @@ impl<'a> Attendant<'a> {
             }
         };
         self.child.dismiss_guard();
+        self.stop_cause().iter().for_each(|cause| self.leases.set_stop_cause(cause));
         ended
+    }
+
+    /// Returns why the command stopped, or `None` after a loss, which the SDK reports by itself.
+    fn stop_cause(&self) -> Option<StopCause> {
+        let own = results::stop_cause(self.policy.exit_status()?);
+        Some(match self.policy.lease() {
+            LeaseState::Lost(_) => return None,
+            _ if self.has_timed_out() => results::failed_with(exec_code::TIMED_OUT),
+            _ if self.was_left_to_finish() && own != StopCause::Finished => own,
+            _ if self.is_interrupted() => StopCause::Shutdown,
+            LeaseState::Yielding { .. } => StopCause::Yielded,
+            LeaseState::Held => own,
+        })
     }
 
     /// Tells the guard the deadline, and returns whether the guard may have killed the command.

@@ -2,7 +2,7 @@
 
 use std::{future::poll_fn, task::Poll, time::Duration};
 
-use tenure_client::{EndReason, Error, HoldResult, Lease, LostReason, clock::Readings};
+use tenure_client::{EndReason, Error, HoldResult, Lease, LostReason, StopCause, clock::Readings};
 
 /// One lease or more, in the order of the command line.
 #[derive(Debug)]
@@ -88,13 +88,22 @@ impl Leases {
         self.0.iter().for_each(|lease| lease.set_result(result.clone()));
     }
 
+    /// Sets the cause that their releases report. Only a lease that was asked to yield reports a yield.
+    pub(crate) fn set_stop_cause(&self, cause: &StopCause) {
+        let applies = |lease: &&Lease| *cause != StopCause::Yielded || lease.yield_in().is_some();
+        self.0.iter().filter(applies).for_each(|lease| lease.set_stop_cause(cause.clone()));
+    }
+
     /// Releases all of them, and returns the first error.
     pub(crate) async fn release(&self) -> Result<(), Error> {
         release(self.0.iter()).await
     }
 
     /// Releases those that the cluster is known to keep after a loss: the others of a set, and one that was preempted.
+    /// A lease that missed its deadline is released in the background, because the cluster may be unreachable.
     pub(crate) async fn release_rest(&self) -> Result<(), Error> {
+        let is_given_up = |lease: &&Lease| matches!(lease.lost_reason(), Some(LostReason::NotRenewed(_)));
+        self.0.iter().filter(is_given_up).for_each(Lease::release_in_background);
         let is_kept = |lease: &&Lease| {
             lease.is_held() || matches!(lease.lost_reason(), Some(LostReason::Ended { reason: EndReason::Preempted }))
         };

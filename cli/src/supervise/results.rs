@@ -5,7 +5,7 @@
 use std::{fmt::Display, os::unix::process::ExitStatusExt as _, process::ExitStatus, time::Duration};
 
 use nix::sys::signal::Signal;
-use tenure_client::{Code, Error, HoldResult};
+use tenure_client::{Code, Error, HoldResult, StopCause};
 
 use crate::{output::results::NOT_STARTED, process::child::exit_code};
 
@@ -20,6 +20,19 @@ pub(crate) fn of_status(status: ExitStatus) -> HoldResult {
     }
 }
 
+/// Returns the cause to report for a command that has ended by itself.
+pub(crate) fn stop_cause(status: ExitStatus) -> StopCause {
+    match status.signal() {
+        Some(signal) => StopCause::Failed(format!("signal {signal}")),
+        None if status.success() => StopCause::Finished,
+        None => failed_with(exit_code(status)),
+    }
+}
+
+pub(crate) fn failed_with(code: impl Display) -> StopCause {
+    StopCause::Failed(format!("exit code {code}"))
+}
+
 pub(crate) fn not_started(code: u8, why: impl Display) -> HoldResult {
     HoldResult::failure(code.into(), format!("{NOT_STARTED}: {why}"))
 }
@@ -27,4 +40,16 @@ pub(crate) fn not_started(code: u8, why: impl Display) -> HoldResult {
 /// Tells whether a call of `UpdateJob` has failed because the cluster knows neither results nor jobs yet.
 pub(crate) fn is_too_old(error: &Error) -> bool {
     error.reason() == Some("CLUSTER_VERSION_TOO_OLD") || error.failure().code == Code::Unimplemented
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cause_names_the_exit_code_or_the_signal() {
+        assert_eq!(stop_cause(ExitStatus::from_raw(0)), StopCause::Finished);
+        assert_eq!(stop_cause(ExitStatus::from_raw(3 << 8)), StopCause::Failed("exit code 3".into()));
+        assert_eq!(stop_cause(ExitStatus::from_raw(9)), StopCause::Failed("signal 9".into()));
+    }
 }

@@ -7,7 +7,7 @@ use std::{cell::Cell, pin::pin, rc::Rc, time::Duration};
 
 use jiff::Timestamp;
 use tenure_client::{
-    Client, HoldResult, Lease,
+    Client, HoldResult, Lease, StopCause,
     v1::{self, CompleteRequest},
 };
 use tokio::{
@@ -41,7 +41,7 @@ use crate::{
         attend::{Attendant, Ended},
         guard::Guarded,
         leases::Leases,
-        results::not_started,
+        results::{failed_with, not_started},
         rules::Rules,
         waiting::{HANDLED, LATE_RELEASE_TIMEOUT, unless_ended},
     },
@@ -222,6 +222,9 @@ impl Runner {
         if run.due().is_some_and(|due| job.is_late(due)) || (at_most_once && !self.complete(run, leases, None).await) {
             return Ok(false);
         }
+        if self.is_ending {
+            leases.set_stop_cause(&StopCause::Shutdown);
+        }
         if self.is_ending || leases.loss().is_some() {
             self.cut_short(run, leases, "it ended before its command was started");
             return Ok(at_most_once);
@@ -295,6 +298,7 @@ impl Runner {
                 if attendant.was_left_to_finish() || self.unless_ended(sleep(SIGNAL_DELAY)).await.is_some() {
                     return Ok(result);
                 }
+                leases.set_stop_cause(&StopCause::Shutdown);
                 "it was interrupted".to_owned()
             }
         };
@@ -306,6 +310,7 @@ impl Runner {
     fn did_not_start(&mut self, run: Run, leases: &Leases, result: &HoldResult) {
         self.failed_starts = self.failed_starts.saturating_add(1);
         leases.set_result(result);
+        leases.set_stop_cause(&failed_with(result.code));
         self.job.warn(&format!("{run} {}", result.message));
     }
 

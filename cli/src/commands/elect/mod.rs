@@ -18,6 +18,7 @@ use rustix::process::Signal;
 use serde::Serialize;
 use tenure_client::{
     Client, ElectionBuilder, EndReason, Error, LeaderElection, LeaderState, LeaderWatch, Leadership, LostReason,
+    StopCause,
 };
 use tokio::time::{Duration, Sleep, sleep};
 
@@ -136,6 +137,12 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
                     }
                     note(&format!("this process does not lead any more: {reason}"));
                     shown.lost();
+                    if let Some(own) = &leadership
+                        && matches!(own.lease().lost_reason(), Some(LostReason::NotRenewed(_)))
+                    {
+                        // The duties have ended, so neither the successor nor the report has to wait for the deadline.
+                        own.lease().release_in_background();
+                    }
                     campaign.set(self::campaign(&election, &fitness, false, leadership.take().filter(|_| lasts)));
                 }
                 failed = duties.keep() => break Err(failed),
@@ -173,6 +180,9 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
     let resigned = async {
         if let Some(leadership) = leadership {
             duties.end()?;
+            let has_failed = result.as_ref().is_err_and(|failed| failed.code() != 0);
+            let cause = if has_failed { StopCause::Failed("error".into()) } else { StopCause::Shutdown };
+            leadership.lease().set_stop_cause(cause);
             // This hands the lease to the next candidate.
             leadership.resign().await?;
             note(&format!("{place} is resigned"));
@@ -193,7 +203,10 @@ async fn end_of(leadership: Option<&Leadership>, fitness: &Fitness) -> (String, 
         biased;
         reason = leadership.lost() => reason,
         () = leadership.yield_requested() => LostReason::Yielded,
-        () = fitness.must_step_down() => return ("it steps down until it may lead again".to_owned(), true),
+        () = fitness.must_step_down() => {
+            leadership.lease().set_stop_cause(StopCause::Unhealthy);
+            return ("it steps down until it may lead again".to_owned(), true);
+        }
     };
     let lasts = matches!(reason, LostReason::Yielded | LostReason::Ended { reason: EndReason::Preempted });
     (format!("{reason}; it campaigns again"), lasts)

@@ -80,6 +80,7 @@ pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inher
         Ok(child) => child,
         Err(error) => {
             leases.set_result(&results::not_started(exec_code::NOT_RUN, &error));
+            leases.set_stop_cause(&results::failed_with(exec_code::NOT_RUN));
             give_back(&leases, &place).await;
             return Err(not_run(Failed::Usage(format!("cannot start a process: {error}"))));
         }

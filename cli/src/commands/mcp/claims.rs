@@ -12,8 +12,8 @@ use std::{
 
 use serde_json::{Value, json};
 use tenure_client::{
-    Client, Error, Lease, LostReason, ReleaseOutcome, Step,
-    v1::{RenewItem, renew_result::Result as Renewal},
+    Client, Error, Lease, LostReason, Step, StopCause,
+    v1::{ReleaseRequest, RenewItem, release_response::Outcome, renew_result::Result as Renewal},
 };
 use tokio::task::JoinSet;
 
@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     base::fail::{Failed, Tally},
+    commands::hold::released_report,
     output::view,
 };
 
@@ -196,19 +197,28 @@ impl Session {
 
     pub(super) async fn release(&self, tools::Release { resource, token }: tools::Release) -> Result<Value, Failed> {
         let token = self.token(&resource, token)?;
-        let loss = {
+        let claim = {
             let mut claims = self.claims();
             let is_own = claims.get(&resource.text).is_some_and(|claim| claim.lease.token() == token);
-            if is_own { claims.remove(&resource.text).and_then(|claim| claim.loss()) } else { None }
+            if is_own { claims.remove(&resource.text) } else { None }
         };
-        let outcome =
-            self.client.release(&resource.lease).namespace(&self.namespace).token(token).await.map_err(|error| {
-                Failed::Unknown(format!(
-                    "{}; the claim is not renewed any more, and runs out by itself",
-                    error.failure()
-                ))
-            })?;
-        Ok(match loss.or_else(|| (outcome != ReleaseOutcome::Released).then(|| "it had ended before".into())) {
+        let loss = claim.as_ref().and_then(Claim::loss);
+        let report = match claim {
+            Some(Claim { ended: Some(_), .. }) => None,
+            Some(Claim { lease, .. }) => lease.report(),
+            None => Some(released_report()),
+        };
+        let request = ReleaseRequest {
+            namespace: self.namespace.clone(),
+            name: resource.lease.clone(),
+            token,
+            report,
+            ..ReleaseRequest::default()
+        };
+        let response = self.client.raw().release(request).await.map_err(|error| {
+            Failed::Unknown(format!("{}; the claim is not renewed any more, and runs out by itself", error.failure()))
+        })?;
+        Ok(match loss.or_else(|| (response.outcome() != Outcome::Released).then(|| "it had ended before".into())) {
             None => json!({"released": true, "resource": resource.text}),
             Some(reason) => json!({"released": false, "resource": resource.text, "reason": reason}),
         })
@@ -222,6 +232,9 @@ impl Session {
             let client = self.client.clone();
             calls.spawn(async move {
                 if !claim.detached || claim.loss().is_some() || claim.lease.yield_in().is_some() {
+                    if !claim.detached {
+                        claim.lease.set_stop_cause(StopCause::Shutdown);
+                    }
                     return claim.lease.release().await;
                 }
                 let item = RenewItem { token: claim.lease.token(), ..RenewItem::default() };

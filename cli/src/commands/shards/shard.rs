@@ -138,6 +138,7 @@ impl Shard {
         if let Err(error) = self.spawn(site) {
             let text = format!("cannot start a process for {}:{}: {error}", site.place, self.number);
             if site.heals() {
+                self.lease.set_stop_cause(&results::failed_with(exec_code::NOT_RUN));
                 return self.fail(site, &text, &results::not_started(exec_code::NOT_RUN, error));
             }
             site.failure.get_or_insert((exec_code::NOT_RUN, text));
@@ -237,6 +238,7 @@ impl Shard {
         let (code, shard) = (exit_code(status), format!("{}:{}", site.place, self.number));
         let may_not_have_started = matches!(code, exec_code::NOT_EXECUTABLE | exec_code::NOT_FOUND) && ran < START_TIME;
         if code != 0 && site.heals() {
+            self.lease.set_stop_cause(&results::stop_cause(status));
             let obstacle = may_not_have_started.then(|| obstacle(&site.args.command[0])).flatten();
             let result =
                 obstacle.map_or_else(|| results::of_status(status), |found| results::not_started(code, found.why));

@@ -36,7 +36,7 @@ use crate::{
     },
     supervise::{
         guard::{Guard, Guarded},
-        results::{UPGRADE_INTERVAL, is_too_old},
+        results::{UPGRADE_INTERVAL, failed_with, is_too_old},
         roster::Roster,
         survivors::Notes,
         waiting::{HANDLED, MAX_SLEEP, unless_ended},
@@ -221,7 +221,8 @@ impl Worker<'_> {
     /// if a command is being stopped.
     fn attend(&mut self) -> Option<Duration> {
         let pause = self.shards.iter_mut().filter_map(|shard| shard.attend(&mut self.site)).min();
-        if self.site.failure.is_some() && self.site.ending.is_none() {
+        if let Some((code, _)) = self.site.failure.as_ref().filter(|_| self.site.ending.is_none()) {
+            self.shards.iter().for_each(|shard| shard.lease.set_stop_cause(&failed_with(code)));
             self.stop(false);
         }
         for shard in self.shards.extract_if(.., |shard| !shard.runs() && shard.must_go()) {
