@@ -103,14 +103,21 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     let has_dashes = words.iter().any(|word| word == "--");
     let is_word =
         matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(word)) if !word.starts_with('-'));
-    let commands = Cli::command();
+    let mut commands = Cli::command();
+    // This copies the global flags into every command.
+    commands.build();
     let command = words.iter().skip(1).find_map(|word| commands.find_subcommand(word));
     if other_words::suggest(&mut error, words, &commands) {
         return error;
     }
     if error.kind() == ErrorKind::UnknownArgument {
-        unknown_flag::correct_tip(&mut error, command);
+        let innermost =
+            words.iter().skip(1).fold(&commands, |outer, word| outer.find_subcommand(word).unwrap_or(outer));
+        if unknown_flag::correct_tip(&mut error, innermost) {
+            return error;
+        }
     }
+    unknown_flag::explain_value(&mut error, words);
     let other = command.filter(|_| !has_dashes).and_then(|command| other_command(command.get_name(), words));
     let tip = command.and_then(|command| match command.get_name() {
         "exec" if !has_dashes => Some("put -- before the command: tenure exec NAME -- CMD..."),
@@ -135,15 +142,15 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
 fn other_command(command: &str, words: &[OsString]) -> Option<&'static str> {
     let verb = words.iter().skip_while(|word| *word != command).nth(1)?.to_str()?;
     Some(match (command, verb) {
-        ("cron", "list" | "ls" | "status" | "-l") => "`tenure jobs` lists the jobs",
-        ("shards" | "groups", "list" | "ls" | "status") => "`tenure groups` lists the groups",
+        ("cron", "list" | "ls" | "status" | "info" | "-l") => "`tenure jobs` lists the jobs",
+        ("shards" | "groups", "list" | "ls" | "status" | "info") => "`tenure groups` lists the groups",
         ("cron", "run" | "trigger" | "pause" | "suspend" | "resume" | "cancel" | "stop") => {
             "use `tenure jobs run NAME`, or pause, resume or cancel in the place of run"
         }
         ("cron" | "jobs" | "shards" | "groups", "delete" | "remove" | "rm") => {
             "stop its processes, and then use `tenure delete NAME`"
         }
-        ("cron" | "jobs" | "shards" | "groups", "get" | "describe" | "show" | "history") => {
+        ("cron" | "jobs" | "shards" | "groups", "get" | "describe" | "show" | "history" | "log" | "logs") => {
             "use `tenure get NAME` or `tenure history NAME`"
         }
         _ => return None,

@@ -29,6 +29,37 @@ pub(crate) fn tenure(words: &[&str], flags: &[(&str, &str)]) -> String {
     shell::command(all)
 }
 
+/// The commands that change nothing, whatever their arguments are.
+const READ_ONLY: [&str; 19] = [
+    "get",
+    "list",
+    "history",
+    "why",
+    "watch",
+    "groups",
+    "nodes",
+    "top",
+    "whoami",
+    "can",
+    "kubeconfig",
+    "completions",
+    "version",
+    "help",
+    "jobs list",
+    "cluster status",
+    "cluster health",
+    "context list",
+    "kubernetes check",
+];
+
+/// Tells whether a command line, such as `tenure get NAME`, is known to change nothing.
+pub(crate) fn is_read_only(line: &str) -> bool {
+    let words: Vec<_> = line.split_whitespace().skip(1).collect();
+    // Without a subcommand, `jobs` lists the jobs and the others print their help.
+    matches!(words[..], ["jobs" | "cluster" | "context" | "kubernetes" | "fence"] | [.., "--help"])
+        || READ_ONLY.iter().any(|command| words.starts_with(&command.split(' ').collect::<Vec<_>>()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

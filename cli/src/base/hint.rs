@@ -1,6 +1,7 @@
 //! Hints below an error: the flag to change, or the command that helps.
 //!
-//! **Invariant**: a hint names only flags and arguments that the running command has.
+//! **Invariant**: a hint names only flags and arguments that the running command has. A hint for a read-only
+//! command suggests no command that changes something.
 
 use std::sync::OnceLock;
 
@@ -152,7 +153,7 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
         (Error::Misuse(_), _) if failure.cause == Some(Cause::WrongServerId) => "change --server-id",
         (Error::Misuse(_), _) if failure.call == "tls" => "change --ca, --cert or --key",
         (Error::Misuse(_), _) if failure.cause == Some(Cause::NoToken) => "change --token-file",
-        (_, Some("SHARDS_MISMATCH")) => &shards_hint(failure.metadata.get("shards"), flags),
+        (_, Some("SHARDS_MISMATCH")) if flags.has("--holder") => &shards_hint(failure.metadata.get("shards"), flags),
         (_, Some("RECLAIMED")) if flags.has("--count") => "give each worker its own --holder",
         (_, Some("RIGHT_MISSING")) => {
             &format!("`{whoami}` shows who you are to the cluster, and `tenure can` what you may do")
@@ -174,6 +175,9 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
             "change --request-id, or repeat the command unchanged"
         }
         (Error::Relist(_), Some("REVISION_UNKNOWN" | "REVISION_COMPACTED")) if flags.has("--after") => "change --after",
+        (Error::Misuse(_), _) if failure.call == "endpoints" && failure.message.contains("uses TLS") => {
+            "set --ca or TENURE_CA to the file with the cluster's CA certificates"
+        }
         (Error::Misuse(_), _) if failure.call == "endpoints" => "change --endpoints or TENURE_ENDPOINTS",
         (_, Some("UNKNOWN_CALL")) => "that replica runs an older tenured, which lacks this call: upgrade all replicas",
         // The ports for peers and for HTTP answer a client like this.
@@ -405,6 +409,25 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn hint_for_a_read_only_command_suggests_no_command_that_writes() {
+        let reasons = REASONS.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
+        let errors: Vec<_> = reasons.flat_map(|(reason, _)| errors(reason, "name")).collect();
+        for (name, flags) in commands().iter().filter(|(name, _)| command::is_read_only(&format!("tenure {name}"))) {
+            for hint in errors.iter().flat_map(|error| hints(error, flags)) {
+                let mut quoted = hint.split('`').skip(1).step_by(2);
+                assert!(quoted.all(command::is_read_only), "tenure {name} says {hint:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn https_endpoint_without_a_ca_leads_to_the_flag() {
+        let error = Client::builder().endpoints(["https://127.0.0.1:1"]).build().unwrap_err();
+        let hints = hints(&error, &commands()[0].1).join("\n");
+        assert!(hints.starts_with("set --ca or TENURE_CA"), "{hints}");
     }
 
     #[test]

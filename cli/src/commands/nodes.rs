@@ -171,7 +171,9 @@ pub(crate) async fn nodes(client: &Client, printer: Printer, namespace: &str, ar
         if nodes.is_empty() {
             let place = if all_namespaces { "any namespace".to_owned() } else { format!("namespace {namespace}") };
             let labelled = if selector.is_empty() { String::new() } else { format!(" with labels {selector}") };
-            note(&format!("No nodes found in {place}{labelled}: `tenure heartbeat` adds one; -n sets the namespace."));
+            note(&format!(
+                "No nodes found in {place}{labelled}: -n sets the namespace; see `tenure heartbeat --help`."
+            ));
             return Ok(());
         }
         return rows.show(&nodes);

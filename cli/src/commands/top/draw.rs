@@ -231,7 +231,7 @@ fn heartbeats(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) 
     });
     let Some((nodes, area)) = opened else { return };
     if nodes.known.is_empty() {
-        frame.render_widget(text("No node has sent a heartbeat. `tenure heartbeat` does.", FAINT), area);
+        frame.render_widget(text("No node has sent a heartbeat. See `tenure heartbeat --help`.", FAINT), area);
     }
     let columns =
         Layout::horizontal(vec![Fill(1); usize::from((area.width / NODE_WIDTH).max(1))]).spacing(2).split(area);
