@@ -7,7 +7,7 @@ use tenure_client::Silence;
 
 use crate::{
     args::{Cluster, Command},
-    base::{note::note, text::short},
+    base::{fail::by_message, note::note_with, text::short},
 };
 
 /// Returns the function that prints the note, once in a run. It is `None` with `--quiet`, and for commands that report
@@ -28,25 +28,16 @@ pub(crate) fn notice(command: &Command) -> Option<impl Fn(&Silence) + Send + Syn
     let noted = AtomicBool::new(false);
     (!quiet).then_some(move |silence: &Silence| {
         if !noted.swap(true, Ordering::Relaxed) {
-            note(&text(silence, for_ever));
+            note_with(&text(silence, for_ever), &by_message(&silence.tried));
         }
     })
 }
 
 fn text(silence: &Silence, for_ever: bool) -> String {
-    // Groups the replicas that fail with the same message.
-    let mut alike: Vec<(&str, Vec<&str>)> = Vec::new();
-    for (endpoint, why) in &silence.tried {
-        match alike.iter_mut().find(|(other, _)| other == why) {
-            Some((_, endpoints)) => endpoints.push(endpoint),
-            None => alike.push((why, vec![endpoint])),
-        }
-    }
-    let tried: Vec<_> = alike.iter().map(|(why, endpoints)| format!("{}: {why}", endpoints.join(", "))).collect();
     let until = if for_ever {
         "until a replica answers".to_owned()
     } else {
         format!("for another {} (--timeout)", short(silence.left))
     };
-    format!("no answer yet ({}); trying {until}", tried.join("; "))
+    format!("no answer yet; trying {until}")
 }

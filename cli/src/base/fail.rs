@@ -3,7 +3,7 @@
 use std::{io, process::ExitCode, time::Duration};
 
 use rustix::process::Signal;
-use tenure_client::Error;
+use tenure_client::{Error, LostReason};
 
 use crate::base::{hint, note::note_with};
 
@@ -103,9 +103,18 @@ impl Failed {
             }
             Self::Client(error) => {
                 let reason = error.reason().map(|reason| format!(" [{reason}]")).unwrap_or_default();
-                let mut lines = vec![format!("{error}{reason}")];
+                let (text, mut lines) = match (error, outage(error)) {
+                    (Error::NotApplied(_), Some((summary, lines))) => {
+                        (format!("{summary}; nothing was changed"), lines)
+                    }
+                    (_, Some((summary, mut lines))) => {
+                        lines.push("the change may or may not have happened: check before you try again".into());
+                        (format!("{summary}; the outcome is unknown"), lines)
+                    }
+                    (_, None) => (error.to_string(), Vec::new()),
+                };
                 lines.extend(hint::running(error));
-                (hint::no_majority(error).unwrap_or_else(|| lines.remove(0)), lines)
+                (text + &reason, lines)
             }
             _ => (self.to_string(), Vec::new()),
         }
@@ -120,6 +129,51 @@ impl Failed {
             note_with(&format!("error: {text}"), &hints);
         }
         ExitCode::from(code)
+    }
+}
+
+/// Splits the error of an outage into a short summary and a line for each distinct failure.
+fn outage(error: &Error) -> Option<(&'static str, Vec<String>)> {
+    let summary = error.failure().summary().filter(|_| may_pass(error))?;
+    let mut last = error.failure().clone();
+    let earlier = std::mem::take(&mut last.earlier);
+    let (same, others): (Vec<_>, Vec<_>) = earlier.into_iter().partition(|(_, message)| *message == last.message);
+    let mut lines = vec![last.to_string()];
+    if !same.is_empty() {
+        let endpoints: Vec<_> = same.into_iter().map(|(endpoint, _)| endpoint).collect();
+        lines.push(format!("the same at {}", endpoints.join(", ")));
+    }
+    lines.extend(by_message(&others));
+    Some((summary, lines))
+}
+
+/// Returns a line for each distinct message, with the endpoints that failed with it.
+pub(crate) fn by_message(failures: &[(String, String)]) -> Vec<String> {
+    let mut alike: Vec<(&str, Vec<&str>)> = Vec::new();
+    for (endpoint, message) in failures {
+        match alike.iter_mut().find(|(other, _)| other == message) {
+            Some((_, endpoints)) => endpoints.push(endpoint),
+            None => alike.push((message, vec![endpoint])),
+        }
+    }
+    alike.iter().map(|(message, endpoints)| format!("{}: {message}", endpoints.join(", "))).collect()
+}
+
+/// Prints why a request is retried.
+pub(crate) fn note_retry(error: &Error) {
+    match outage(error) {
+        Some((summary, lines)) => note_with(&format!("still trying: {summary}"), &lines),
+        None => note_with(&format!("still trying: {error}"), &[]),
+    }
+}
+
+/// Splits the reason of a loss into a few words, and a sentence with the last error to put at the end of the message.
+pub(crate) fn split_loss(reason: &LostReason) -> (String, String) {
+    match reason {
+        LostReason::NotRenewed(Some(error)) => {
+            (LostReason::NotRenewed(None).to_string(), format!(". Last error: {}", error.failure()))
+        }
+        _ => (reason.to_string(), String::new()),
     }
 }
 
@@ -161,6 +215,24 @@ mod tests {
     fn a_closed_output_is_no_failure() {
         assert_eq!(Failed::Output(io::ErrorKind::BrokenPipe.into()).code(), 0);
         assert_eq!(Failed::Output(io::ErrorKind::StorageFull.into()).code(), 2);
+    }
+
+    #[test]
+    fn outage_begins_with_one_short_line() {
+        let error = tenure_client::Client::builder().endpoints(["no address"]).build().unwrap_err();
+        let mut failure = error.failure().clone();
+        failure.call = "get default/job".into();
+        failure.endpoint = "a:1".into();
+        failure.message = "advice ".repeat(40);
+        failure.reason = Some("NO_RAFT_LEADER".into());
+        failure.earlier = ["b:1", "c:1"].map(|at| (at.into(), "cannot connect".into())).into();
+        for kind in [Error::NotApplied, Error::OutcomeUnknown] {
+            let (first, lines) = Failed::Client(kind(Box::new(failure.clone()))).lines();
+            assert!(first.starts_with("no majority") && first.ends_with("[NO_RAFT_LEADER]"), "{first}");
+            assert!("error: ".len() + first.len() <= 100, "{first}");
+            assert!(lines[0].starts_with("get default/job at a:1: advice"), "{lines:?}");
+            assert_eq!(lines[1], "b:1, c:1: cannot connect");
+        }
     }
 
     #[test]

@@ -60,22 +60,16 @@ pub(crate) fn look_alike(message: &str) -> Option<String> {
     Some(format!("the value has {found}: {}", found.advice()))
 }
 
-/// Returns the first line for an error if a replica has answered that it has no raft leader. The last attempt may have
-/// gone to a replica that is down, and its message would point at the endpoints.
-pub(crate) fn no_majority(error: &Error) -> Option<String> {
-    let outcome = match error {
-        Error::NotApplied(_) => "nothing was changed",
-        Error::OutcomeUnknown(_) => "the change may or may not have happened",
-        _ => return None,
-    };
-    let failure = error.failure();
-    let endpoint = match error.reason() {
-        Some("NO_RAFT_LEADER") => &failure.endpoint,
-        None | Some("OUTCOME_UNKNOWN") => failure.earlier_causes.get(&Cause::NoRaftLeader)?,
-        // A replica has answered since, with another obstacle.
-        Some(_) => return None,
-    };
-    Some(format!("no majority: the replica at {endpoint} answers, but reaches no raft leader; {outcome}"))
+/// Tells whether a replica has responded that it has no Raft leader. The last attempt may have gone to a replica that
+/// is down, and its message would point at the endpoints.
+pub(crate) fn has_no_majority(error: &Error) -> bool {
+    matches!(error, Error::NotApplied(_) | Error::OutcomeUnknown(_))
+        && match error.reason() {
+            Some("NO_RAFT_LEADER") => true,
+            None | Some("OUTCOME_UNKNOWN") => error.failure().earlier_causes.contains_key(&Cause::NoRaftLeader),
+            // A replica has responded since, with another error.
+            Some(_) => false,
+        }
 }
 
 /// Returns what helps without a majority.
@@ -142,7 +136,7 @@ fn field_hints(failure: &Failure, flags: &Flags) -> Vec<String> {
 
 fn hints(error: &Error, flags: &Flags) -> Vec<String> {
     let failure = error.failure();
-    if no_majority(error).is_some() {
+    if has_no_majority(error) {
         return majority_hints(flags);
     }
     let mut hints = field_hints(failure, flags);
@@ -470,10 +464,9 @@ mod tests {
     fn missing_majority_comes_first_whichever_replica_was_tried_last() {
         let mut failure = errors("", "")[0].failure().clone();
         (failure.reason, failure.message) = (None, "cannot connect: Connection refused".into());
-        assert_eq!(no_majority(&Error::NotApplied(Box::new(failure.clone()))), None);
+        assert!(!has_no_majority(&Error::NotApplied(Box::new(failure.clone()))));
         failure.earlier_causes.insert(Cause::NoRaftLeader, "a:1".into());
-        let first = no_majority(&Error::NotApplied(Box::new(failure))).unwrap();
-        assert!(first.starts_with("no majority: the replica at a:1 answers"), "{first}");
+        assert!(has_no_majority(&Error::NotApplied(Box::new(failure))));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use tenure_client::{Client, HeartbeatBuilder, HeartbeatStatus, LostReason};
 use crate::{
     base::{
         clock,
-        fail::Failed,
+        fail::{Failed, split_loss},
         note::note,
         text::{parse_duration, parse_pair, parse_retention, short, to_the_second},
     },
@@ -186,7 +186,8 @@ impl Shown {
 }
 
 fn lost(reason: &LostReason) -> String {
-    format!("{reason}; trying to get the lease again")
+    let (why, last_error) = split_loss(reason);
+    format!("{why}; trying to get the lease again{last_error}")
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     base::{
         clock, command,
-        fail::{Failed, may_pass},
+        fail::{Failed, may_pass, note_retry},
         note::note,
         text::{parse_duration, short, timestamp, wire_time},
     },
@@ -346,7 +346,7 @@ impl Job<'_> {
             pause = (pause * 2).min(MAX_POLL_INTERVAL);
             let lease = match self.get().await {
                 Err(error) if may_pass(&error) => {
-                    note(&format!("still trying: {error}"));
+                    note_retry(&error);
                     continue;
                 }
                 answer => answer?,

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use crate::{
     base::{
         clock,
-        fail::Failed,
+        fail::{Failed, note_retry},
         note::note,
         text::{age, duration, short, timestamp, to_the_second},
     },
@@ -193,7 +193,7 @@ async fn follow(client: &Client, mut rows: Rows, list: ListRequest, nodes: Nodes
                 changes.into_iter().map(|change| Seen::new(change.node.lease.into(), change.deleted)).collect()
             }
             Err(error) => {
-                note(&format!("still trying: {error}"));
+                note_retry(&error);
                 continue;
             }
         };

@@ -10,7 +10,7 @@ use tenure_client::{
 use crate::{
     base::{
         clock, command,
-        fail::{Failed, Tally},
+        fail::{Failed, Tally, note_retry},
         note::note,
         text::to_the_second,
     },
@@ -418,7 +418,7 @@ async fn follow(
     loop {
         match watch.next().await {
             Ok(answer) => answer.events.iter().try_for_each(&mut show)?,
-            Err(error) if error.is_retryable() => note(&format!("still trying: {error}")),
+            Err(error) if error.is_retryable() => note_retry(&error),
             Err(error) => return Err(error.into()),
         }
     }

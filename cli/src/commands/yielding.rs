@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use crate::{
     base::{
         command,
-        fail::Failed,
+        fail::{Failed, note_retry},
         note::note,
         text::{duration, parse_duration, parse_token, short, wire},
     },
@@ -141,7 +141,7 @@ async fn after_the_hold(client: &Client, yielding: &v1::Lease) -> Result<Option<
                 continue;
             }
             Err(error) if error.is_retryable() => {
-                note(&format!("still trying: {error}"));
+                note_retry(&error);
                 continue;
             }
             Err(error) => return Err(error),

@@ -20,7 +20,11 @@ use super::{
     waiting::MAX_SLEEP,
 };
 use crate::{
-    base::{clock, fail::exec_code, text::short},
+    base::{
+        clock,
+        fail::{exec_code, split_loss},
+        text::short,
+    },
     process::{
         child::{Child, exit_code},
         signals::Signals,
@@ -299,28 +303,31 @@ impl<'a> Attendant<'a> {
     /// Gives up on the processes that have outlived a lost lease.
     fn abandon(&mut self) -> Ended {
         self.look_for_survivors();
-        let cause = self.cause().unwrap_or_default();
-        let why = format!("{cause}; the command could not be stopped, and a part of it still runs");
+        let (cause, last_error) = self.cause().unwrap_or_default();
+        let why = format!("{cause}; the command could not be stopped, and a part of it still runs{last_error}");
         Ended::Stopped { why, is_gone: false }
     }
 
-    /// Says which lease has made the command stop, if one has.
-    fn cause(&self) -> Option<String> {
+    /// Says which lease has made the command stop, if one has. The second text is for the end of the message.
+    fn cause(&self) -> Option<(String, String)> {
         match self.policy.lease() {
             LeaseState::Held => None,
-            LeaseState::Yielding { place } => Some(format!("{place} was asked to yield")),
-            LeaseState::Lost(Loss { place, reason, .. }) => Some(format!("{place} is lost ({reason})")),
+            LeaseState::Yielding { place } => Some((format!("{place} was asked to yield"), String::new())),
+            LeaseState::Lost(Loss { place, reason, .. }) => {
+                let (why, last_error) = split_loss(reason);
+                Some((format!("{place} is lost ({why})"), last_error))
+            }
         }
     }
 
     fn outcome(&self, status: ExitStatus) -> Ended {
-        let Some(cause) = self.cause() else { return Ended::Held(status) };
+        let Some((cause, last_error)) = self.cause() else { return Ended::Held(status) };
         let how = match self.policy.outcome(clock::readings(), self.child.has_refused_kill()) {
             Outcome::OutlastedKill => "could not be stopped in time, and has ended only now",
             Outcome::Killed => "was killed",
             Outcome::EndedByItself => "has ended",
             Outcome::Terminated => "was stopped with TERM",
         };
-        Ended::Stopped { why: format!("{cause}; the command {how}"), is_gone: true }
+        Ended::Stopped { why: format!("{cause}; the command {how}{last_error}"), is_gone: true }
     }
 }

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, error::Error as _, fmt, io, time::Duration};
 
 use tenure_proto::v1::DataError;
-use tonic::{ConnectError, Status};
+use tonic::{ConnectError, Status, TimeoutExpired};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use crate::base::{
@@ -29,10 +29,10 @@ pub enum Error {
     Refused(Box<Failure>),
     /// Nothing changed, and it is safe to send the call again. The client has tried all endpoints until the request
     /// timeout.
-    #[error("{0}; nothing was changed, so it is safe to try again")]
+    #[error("{lead}{0}; nothing was changed, so it is safe to try again", lead = Lead(.0))]
     NotApplied(Box<Failure>),
     /// The call may have taken effect or not. Read the lease before you send the call again.
-    #[error("{0}; it may or may not have happened: look before trying again")]
+    #[error("{lead}{0}; it may or may not have happened: look before trying again", lead = Lead(.0))]
     OutcomeUnknown(Box<Failure>),
     /// The call itself is wrong: a field is out of range, an endpoint is no address, or the server does not know the
     /// call.
@@ -159,6 +159,26 @@ impl Error {
 /// The domain of every `google.rpc.ErrorInfo` that a replica sends.
 const DOMAIN: &str = "tenure.dev";
 
+const NO_MAJORITY: &str = "no majority: no reachable replica has a Raft leader";
+
+const TLS_CAUSES: [Cause; 6] = [
+    Cause::ServerRequiresTls,
+    Cause::ServerWithoutTls,
+    Cause::OwnCertificate,
+    Cause::WrongServerId,
+    Cause::MissingServerId,
+    Cause::ServerCertificate,
+];
+
+/// The short sentence with which an error begins, if its failure has a summary.
+struct Lead<'a>(&'a Failure);
+
+impl fmt::Display for Lead<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.summary().map_or(Ok(()), |summary| write!(f, "{summary}. Details: "))
+    }
+}
+
 /// The meaning of one failed attempt for the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Conclusion {
@@ -236,6 +256,36 @@ impl Failure {
             failure.message = format!("cannot connect: {REQUIRES_TLS}");
         }
         failure
+    }
+
+    /// Says in a few words what kept a call from the cluster, or returns `None` if the message alone is clearer. The
+    /// last attempt may have gone to a replica that is down, so the earlier ones count too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn summary(&self) -> Option<&'static str> {
+        let had = |cause| self.cause == Some(cause) || self.earlier_causes.contains_key(&cause);
+        let is_tls = TLS_CAUSES.into_iter().any(had);
+        let never_connected = self.earlier.iter().all(|(_, message)| message.starts_with("cannot connect"));
+        let is_silence = self.code == Code::DeadlineExceeded || self.message == TimeoutExpired(()).to_string();
+        Some(match self.reason.as_deref() {
+            Some("NO_RAFT_LEADER") => NO_MAJORITY,
+            None | Some("OUTCOME_UNKNOWN") if had(Cause::NoRaftLeader) => NO_MAJORITY,
+            Some("OUTCOME_UNKNOWN") => "the cluster did not confirm the request",
+            // The cluster itself works.
+            Some("NEW_REPLICA_UNREACHABLE") => return None,
+            None | Some("TLS_REQUIRED") if is_tls => "cannot connect with these TLS settings",
+            Some(_) if matches!(self.code, Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted) => {
+                "the cluster could not serve the request"
+            }
+            Some(_) => return None,
+            None if self.endpoint.is_empty() || self.wrong_setting || self.cause == Some(Cause::NoToken) => {
+                return None;
+            }
+            None if self.unsent && never_connected => "cannot connect to the cluster",
+            None if is_silence => "the request timed out",
+            None if self.local || self.code == Code::Unavailable => "the connection to the cluster failed",
+            None => return None,
+        })
     }
 
     /// Returns the reason of the last error that a replica returned, even if later attempts got no response.
@@ -411,12 +461,25 @@ mod tests {
         let error = Error::NotApplied(Box::new(failure));
         assert_eq!(
             error.to_string(),
-            "acquire default/job at 127.0.0.1:7400: no raft leader (before that: 127.0.0.1:7410: cannot connect: refused); \
+            "no majority: no reachable replica has a Raft leader. Details: \
+             acquire default/job at 127.0.0.1:7400: no raft leader (before that: 127.0.0.1:7410: cannot connect: refused); \
              nothing was changed, so it is safe to try again"
         );
         assert_eq!(error.reason(), Some("NO_RAFT_LEADER"));
         assert_eq!(error.failure().metadata["held_by"], "a");
         assert!(error.is_retryable() && !error.outcome_unknown());
+    }
+
+    #[test]
+    fn summary_covers_all_attempts() {
+        let mut failure = Failure::new("get".into(), "a:1".into(), Code::Unavailable, "cannot connect: refused".into());
+        failure.unsent = true;
+        assert_eq!(failure.summary(), Some("cannot connect to the cluster"));
+        failure.earlier.push(("b:1".into(), "no answer within 3s".into()));
+        assert_eq!(failure.summary(), Some("the connection to the cluster failed"));
+        failure.earlier_causes.insert(Cause::NoRaftLeader, "c:1".into());
+        assert_eq!(failure.summary(), Some(NO_MAJORITY));
+        assert_eq!(answer(Code::Unavailable, "NEW_REPLICA_UNREACHABLE").summary(), None);
     }
 
     #[test]

@@ -36,7 +36,7 @@ pub(super) async fn backup(client: &Client, printer: Printer, path: &Path, stale
     };
     let (BackupSummary { header, leases, held }, bytes) = written.map_err(|failed| match failed {
         Failed::Output(error) => Failed::Usage(format!("cannot write {shown}: {error}")),
-        Failed::Client(ref error @ Error::NotApplied(_)) if !stale && hint::no_majority(error).is_none() => {
+        Failed::Client(ref error @ Error::NotApplied(_)) if !stale && !hint::has_no_majority(error) => {
             failed.hint("Without a majority, --stale takes what one replica has.")
         }
         other => other,

@@ -30,7 +30,7 @@ use self::{
 use crate::{
     base::{
         clock,
-        fail::{Failed, RETRY_DELAY, may_pass},
+        fail::{Failed, RETRY_DELAY, may_pass, note_retry, split_loss},
         note::note,
         text::{parse_duration, shown, to_the_second},
     },
@@ -209,7 +209,8 @@ async fn end_of(leadership: Option<&Leadership>, fitness: &Fitness) -> (String, 
         }
     };
     let lasts = matches!(reason, LostReason::Yielded | LostReason::Ended { reason: EndReason::Preempted });
-    (format!("{reason}; it campaigns again"), lasts)
+    let (why, last_error) = split_loss(&reason);
+    (format!("{why}; it campaigns again{last_error}"), lasts)
 }
 
 /// Resigns the leadership that has yielded, if there is one, and waits until this process leads.
@@ -265,11 +266,12 @@ impl Watching<'_> {
                 Ok(LeaderState::Vacant) => None,
                 Ok(LeaderState::Unknown(error)) => {
                     self.is_unknown = true;
-                    note(&format!("lost contact with the cluster, so the leader is not known; still trying: {error}"));
+                    note("lost contact with the cluster, so the leader is not known");
+                    note_retry(&error);
                     continue;
                 }
                 Err(error) if may_pass(&error) => {
-                    note(&format!("still trying: {error}"));
+                    note_retry(&error);
                     sleep(RETRY_DELAY).await;
                     continue;
                 }

@@ -21,7 +21,7 @@ use self::args::ExecArgs;
 use crate::{
     base::{
         clock,
-        fail::{Failed, RETRY_DELAY, exec_code, may_pass, signalled},
+        fail::{Failed, RETRY_DELAY, exec_code, may_pass, note_retry, signalled},
         note::{note, note_with},
         text::{short, wire},
     },
@@ -183,7 +183,9 @@ async fn acquire(
                 if !may_pass(&error) || (!for_ever && left.is_zero()) {
                     return Err(error.into());
                 }
-                say(&format!("still trying: {error}"));
+                if !args.quiet {
+                    note_retry(&error);
+                }
                 tokio::select! {
                     () = sleep(if for_ever { RETRY_DELAY } else { RETRY_DELAY.min(left) }) => {}
                     signal = signals.next() => if !matches!(signal, Signal::CONT | Signal::CHILD | Signal::TSTP) { return Err(leave(place, args, asking, signal, signals).await) },

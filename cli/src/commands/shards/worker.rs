@@ -24,7 +24,7 @@ use super::{
 use crate::{
     base::{
         clock::{self, since},
-        fail::{Failed, RETRY_DELAY, may_pass},
+        fail::{Failed, RETRY_DELAY, may_pass, note_retry, split_loss},
         note::note,
         text::{counted, short},
     },
@@ -139,7 +139,7 @@ async fn join(client: &Client, namespace: &str, args: &ShardsArgs) -> Result<Sha
     let request = set(request, args.data.as_deref(), tenure_client::LeaseBuilder::data);
     loop {
         match request.clone().shard_group(args.count).await {
-            Err(error) if may_pass(&error) => note(&format!("still trying: {error}")),
+            Err(error) if may_pass(&error) => note_retry(&error),
             joined => return joined,
         }
         sleep(RETRY_DELAY).await;
@@ -227,9 +227,9 @@ impl Worker<'_> {
         }
         for shard in self.shards.extract_if(.., |shard| !shard.runs() && shard.must_go()) {
             if let Some((_, reason)) = shard.lease.loss() {
-                self.site
-                    .notes
-                    .say(format!("{}:{} is lost ({reason}); its command has ended", self.site.place, shard.number));
+                let (why, last_error) = split_loss(&reason);
+                let name = format!("{}:{}", self.site.place, shard.number);
+                self.site.notes.say(format!("{name} is lost ({why}); its command has ended{last_error}"));
             }
             let permits = Arc::clone(&self.permits);
             let release = async move {

@@ -139,7 +139,7 @@ async fn silence_of_the_cluster_is_told_long_before_a_command_gives_up() -> anyh
     get.says("no answer yet").await?;
     get.says("trying for another 59m").await?;
     get.says(&format!("{}: cannot connect", closed.addr())).await?;
-    tool(&deaf, &["delete", "job"])?.says(&format!("no answer yet ({deaf}: ")).await?;
+    tool(&deaf, &["delete", "job"])?.says(&format!("  {deaf}: ")).await?;
     tool(&closed.addr(), &["exec", "job", "--", "true"])?.says("trying until a replica answers").await
 }
 
