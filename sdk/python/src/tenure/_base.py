@@ -108,6 +108,7 @@ class BaseLease:
         self.namespace, self.name, self.holder, self.token = hold.namespace, hold.name, hold.holder, hold.token
         self.number = hold.number
         self._session, self._hold = session, hold
+        hold.reporter.is_received = True
         # The work of an election knows only how to stop at a loss, so it is told of a yield as of a loss. The hold is
         # renewed until that work has ended.
         self._ends_at_yield = False
@@ -216,6 +217,8 @@ class BaseLease:
         self._block_owner = None
         # An outer block of a reentrant lock may still handle the exception.
         if is_outermost := self._hold.entries <= {self._entry}:
+            if self._has_yielded():
+                self._hold.reporter.stop_cause = "YIELDED"
             note_end(self._hold, kind, sys.exc_info()[1])
         if kind and is_outermost and not self._hold.release_on_error:
             self._hold.entries.clear()

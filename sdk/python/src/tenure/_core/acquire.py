@@ -255,6 +255,8 @@ class _Acquire:
 
     async def run(self) -> Hold | None:
         spec, sent = self._spec, clock.now()
+        if spec.options.get("reclaim"):
+            self._session.keepalive.note_reclaim(spec.namespace, spec.name, self._fields["holder"])
         decision = await self._decision()
         is_done = decision.get("ended", {}).get("reason") == "ALREADY_DONE"
         self.denied = "denied" in decision or is_done
@@ -282,7 +284,7 @@ class _Acquire:
         spec = self._spec
         hold = Hold(spec.namespace, spec.name, self._fields["holder"], int(lease["token"]), spec.terms, sent, valid_for)
         hold.number, hold.share = lease.get("number"), spec.bid.share
-        hold.release_on_error = spec.release_on_error
+        hold.release_on_error, hold.reporter.due = spec.release_on_error, due
         hold.needs_success = not spec.bid.due_time and bool(lease.get("results", {}).get("failures"))
         if spec.bid.due_time:
             hold.due_time, hold.previous_due_time = spec.bid.due_time, time_of(lease.get("doneUntil"))

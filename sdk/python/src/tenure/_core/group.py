@@ -110,6 +110,8 @@ class Group:
         await self._give_back(self._holds.values(), self.spec.terms.stop_before)
 
     async def _keep_place(self) -> None:
+        if self.spec.options.get("reclaim"):
+            self.session.keepalive.note_reclaim(self.spec.namespace, self.spec.name, self.holder)
         while True:
             self._call.restart()
             try:

@@ -17,6 +17,7 @@ from .._info import HoldResult
 from . import clock
 from .bid import Share
 from .clock import MAX_SLEEP, Instant
+from .reports import Report, Reporter
 from .runtime import log, process
 from .threads import Signal
 
@@ -70,6 +71,7 @@ class NextRun(NamedTuple):
 class _End(NamedTuple):
     reason: str
     resigned: bool
+    missed: Report | None = None
 
 
 class Hold:
@@ -113,6 +115,7 @@ class Hold:
         # The number of the newest data, by which the cluster ignores late attempts.
         self.data_sequence = 0
         self.publishing: asyncio.Lock | None = None
+        self.reporter = Reporter(sent.plus(terms.renew_every))
         self._give_up = sent.plus(safe_duration(valid_for or terms.duration) - terms.stop_before)
         self._process = process()
         # The only key is None. A dictionary can note the first of several ends in one step.
@@ -144,9 +147,9 @@ class Hold:
         """Returns the seconds for which the hold may be relied on."""
         if self.inherited:
             return 0.0
-        left = clock.now().until(self._give_up)
-        if left <= 0:
-            self._end(_End("NOT_RENEWED", False))
+        now, give_up = clock.now(), self._give_up
+        if (left := now.until(give_up)) <= 0:
+            self._end(_End("NOT_RENEWED", False, None if self._ends else self.reporter.missed(give_up, now)))
         return 0.0 if self._ends else left
 
     def reason(self) -> str | None:
@@ -158,6 +161,7 @@ class Hold:
         if self.remaining():
             self._give_up = max(self._give_up, sent.plus(safe_duration(duration) - self.terms.stop_before))
             self.last_error = None
+            self.reporter.due, self.reporter.last_reason = sent.plus(self.terms.renew_every), ""
 
     def asked_to_yield(self, sent: Instant, yield_in: float | None) -> None:
         """Notes the `yield_in` of an answer, if it has one. Only the background thread calls this."""
@@ -178,6 +182,17 @@ class Hold:
     def end(self, reason: str, *, resigned: bool = False) -> bool:
         """Ends the hold, and tells whether it lasted until now."""
         return self.remaining() > 0 and self._end(_End(reason, resigned))
+
+    def report_header(self) -> str:
+        """Returns the holder report of a hold that is over. The first call decides it."""
+        end, reporter = self._ends[None], self.reporter
+        if end.reason not in _OWN_ENDS:
+            return reporter.decide(end.missed or reporter.loss(end.reason))
+        # A worker that leaves its group asks itself to yield, which sets no time limit.
+        has_failed, was_asked = bool(self.result and self.result.failed), self._yield_at is not None
+        return reporter.decide(
+            reporter.own_end(has_failed=has_failed, is_closed=end.reason == "CLOSED", was_asked=was_asked)
+        )
 
     def give_up_work(self) -> None:
         """Leaves the hold to expire, because its work does not stop. That work is overdue from now on."""

@@ -41,6 +41,7 @@ class Request(NamedTuple):
     method: str
     path: str
     fields: Json
+    report: str = ""
 
 
 class Endpoint:
@@ -174,6 +175,8 @@ class Exchange:
             f"Content-Length: {len(body)}",
             f"Tenure-Timeout: {duration_of(timeout)}",
         ]
+        if request.report:
+            lines.append(f"Tenure-Report: {request.report}")
         if token := await self.endpoint.settings.token():
             lines.append(f"Authorization: Bearer {token}")
         elif authorization := self.endpoint.settings.authorizations.get(self.endpoint.url):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from base64 import b64encode
+from collections.abc import Callable
 
 from .._errors import LeaseLost, NotApplied, OutcomeUnknown, Refused, after_doubt
 from .._info import Json, seconds_of
@@ -59,9 +60,9 @@ def lost_error(hold: Hold) -> LeaseLost:
 class Keepalive:
     """The holds of a client, each with the time of its next renewal."""
 
-    def __init__(self, transport: Transport) -> None:
+    def __init__(self, transport: Transport, send_report: Callable[[Hold], object]) -> None:
         self.due: dict[Hold, Instant | None] = {}
-        self._transport = transport
+        self._transport, self._send_report = transport, send_report
         self._timer: asyncio.TimerHandle | None = None
         # The tasks that renew, with their holds.
         self._renewals: dict[asyncio.Task[None], list[Hold]] = {}
@@ -79,6 +80,12 @@ class Keepalive:
         Runtime.current().keepalives.add(self)
         self.due[hold] = due
         self._wake_in(min(clock.now().until(due), hold.remaining()))
+
+    def note_reclaim(self, namespace: str, name: str, holder: str) -> None:
+        """Keeps the holds that this client is about to reclaim from reporting that another process replaced them."""
+        for hold in self.due:
+            if hold.name == name and hold.holder == holder and hold.namespace == namespace:
+                hold.reporter.is_self_reclaimed = True
 
     async def publish(self, hold: Hold, data: bytes) -> None:
         """Replaces the data of a hold, after all earlier data has been answered. Raises LeaseLost at the loss."""
@@ -103,7 +110,7 @@ class Keepalive:
                 sent, call = clock.now(), Call(self._transport)
                 call.in_doubt = in_doubt
                 [result] = results_of(await call.unary(renewal([item])), [item])
-                _apply(hold, sent, result)
+                self._apply(hold, sent, result)
                 if "lost" in result:
                     break
                 if not (error := result["renewed"].get("dataError")):
@@ -154,6 +161,9 @@ class Keepalive:
         if not (holds := [hold for hold in holds if hold.remaining()]):
             return
         items = [{"token": hold.token} for hold in holds]
+        begun = clock.now()
+        for hold in holds:
+            hold.reporter.sent = hold.reporter.sent or begun
         # One hold that lasts is enough to wait for the answer.
         lasting = sorted(holds, key=Hold.remaining)
         interval, latency = min(hold.terms.renew_every for hold in holds), self._transport.latency
@@ -169,6 +179,7 @@ class Keepalive:
             trouble = request.trouble
             for hold in holds:
                 hold.last_error = trouble
+                hold.reporter.note_error(trouble)
 
         request = HedgedRequest(self._transport, renewal(items), time_left)
         try:
@@ -181,16 +192,17 @@ class Keepalive:
                 self._transport.warn("The renewal of %d leases has failed: %s", len(holds), error)
             for hold in holds:
                 hold.last_error = error
+                hold.reporter.note_error(error)
                 self.plan(hold, clock.now().plus(min(hold.terms.renew_every / 10, MAX_SLEEP)))
             return
         for hold, result in zip(holds, results):
-            _apply(hold, sent, result)
+            self._apply(hold, sent, result)
+            hold.reporter.sent = None
             self.plan(hold, sent.plus(hold.terms.renew_every))
 
-
-def _apply(hold: Hold, sent: Instant, result: Json) -> None:
-    if "renewed" in result:
-        hold.renewed(sent, seconds_of(result["renewed"].get("duration")) or 0)
-        hold.asked_to_yield(sent, seconds_of(result["renewed"].get("yieldIn")))
-    else:
-        hold.end(result["lost"].get("reason", "UNKNOWN_TOKEN"))
+    def _apply(self, hold: Hold, sent: Instant, result: Json) -> None:
+        if "renewed" in result:
+            hold.renewed(sent, seconds_of(result["renewed"].get("duration")) or 0)
+            hold.asked_to_yield(sent, seconds_of(result["renewed"].get("yieldIn")))
+        elif hold.end(reason := result["lost"].get("reason", "UNKNOWN_TOKEN")) and reason == "RECLAIMED":
+            self._send_report(hold)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 
 from .._errors import NotApplied, OutcomeUnknown, TenureError
 from .runtime import Coro, T
@@ -36,6 +37,11 @@ class Releases:
             if not self._repeater or self._repeater.done():
                 self._repeater = self._transport.spawn(self._repeat())
             raise
+
+    async def try_once(self, release: Callable[[], Coro[T]]) -> None:
+        """Makes a call that is not repeated, and ignores its failure."""
+        with suppress(TenureError):
+            await self._send_once(release)
 
     async def _send_once(self, release: Callable[[], Coro[T]]) -> T:
         self._sending = self._sending or asyncio.Semaphore(MAX_RELEASES)

@@ -9,11 +9,8 @@ from .._errors import TOO_OLD, Misuse
 from .._info import HoldResult, Json
 from .hold import Hold, NextRun
 from .http import Request
+from .reports import GOOD_EXITS, SIGNAL_EXITS, truncated
 from .transport import Call
-
-MAX_MESSAGE_BYTES = 256
-# A program exits with one of these after its work, and with one of those at SIGINT or SIGTERM.
-_GOOD_EXITS, _SIGNAL_EXITS = (None, 0), (130, 143)
 
 
 def note_end(hold: Hold, kind: type[BaseException] | None, error: BaseException | None) -> None:
@@ -21,14 +18,15 @@ def note_end(hold: Hold, kind: type[BaseException] | None, error: BaseException 
 
     Work that was asked to stop has not failed. The text of an exception is left out, because it may have secrets.
     """
-    if kind is None or (isinstance(error, SystemExit) and error.code in _GOOD_EXITS):
+    hold.reporter.note_work(kind, error)
+    if kind is None or (isinstance(error, SystemExit) and error.code in GOOD_EXITS):
         if hold.needs_success and not hold.is_over():
             hold.result = hold.result or HoldResult.success()
         return
     # A framework catches the exception, so the block around it ends normally.
     hold.needs_success = False
     if isinstance(error, SystemExit):
-        has_failed = error.code not in _SIGNAL_EXITS
+        has_failed = error.code not in SIGNAL_EXITS
     else:
         has_failed = issubclass(kind, Exception) and not issubclass(kind, CancelledError)
     if has_failed and not hold.is_over(or_yield=True) and not (hold.result and hold.result.failed):
@@ -49,8 +47,7 @@ async def report(call: Call, request: Request, result: HoldResult | None, next_r
     """Sends a release or a completion with a result, and again without one to a replica that is too old for it."""
     fields: Json = {"next": next_field(next_run)} if next_run else {}
     if result:
-        message = result.message.encode(errors="replace")[:MAX_MESSAGE_BYTES].decode(errors="ignore")
-        fields["result"] = {"failed": result.failed, "code": result.code, "message": message}
+        fields["result"] = {"failed": result.failed, "code": result.code, "message": truncated(result.message)}
     if fields:
         try:
             return await call.unary(request._replace(fields={**request.fields, **fields}))

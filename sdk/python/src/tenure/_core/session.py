@@ -12,7 +12,7 @@ from typing import Any, Generic
 from .._errors import Misuse, Refused, TenureError
 from .bid import successor_field
 from .hold import Hold
-from .http import Request
+from .http import Exchange, Request
 from .keepalive import Keepalive
 from .release_call import ReleaseCall
 from .releases import Releases
@@ -31,11 +31,13 @@ class Session(Transport):
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
         self.runtime = Runtime.current()
-        self.keepalive = Keepalive(self)
+        self.keepalive = Keepalive(self, self.send_report)
         self.cleanups: set[asyncio.Task[Any]] = set()
         self._process = process()
         self._name, self._numbers = os.urandom(8).hex(), itertools.count(1)
         self.releases = Releases(self)
+        # Report-only releases have their own queue, so that they cannot delay or fail a real one.
+        self._reports = Releases(self)
         if settings.release_at_exit:
             self.soon(lambda: self.runtime.closed_at_exit.add(self))
 
@@ -72,11 +74,29 @@ class Session(Transport):
             hold.work_ended.set()
             return Job.done(False)
         hold.given_back = True
+        # What happens before the background thread sends the release must not change its report.
+        hold.report_header()
         job = Job.cleanup(self, self.give_back(hold, hold.terms.stop_before if as_loss and lasted else 0, successor))
         # This comes after the release has begun, so that a `close` that waits for the work also waits for that.
         hold.work_ended.set()
         # A hold is mostly lost because no replica answers, so nobody waits for its release.
         return job if lasted else Job.done(False)
+
+    def send_report(self, hold: Hold) -> None:
+        """Releases a token that the cluster has ended, only to deliver its report. It makes one silent attempt."""
+        if not (header := hold.report_header()):
+            return
+        request = Request("POST", lease_path(hold.namespace, hold.name) + "/release", {"token": hold.token}, header)
+
+        async def send() -> None:
+            exchange = Exchange(self.endpoints[0])
+            try:
+                await exchange.send(request, self.settings.attempt_timeout)
+                await exchange.finish()
+            finally:
+                exchange.close()
+
+        self.clean_up(self._reports.try_once(send))
 
     def leave_to_expire(self, hold: Hold) -> Job[bool]:
         """Ends the belief and sends no release, so that parts of failed work have until the deadline to stop."""
@@ -96,6 +116,7 @@ class Session(Transport):
         """Starts to close. Without another thread nobody has to be told, and no work has to stop."""
         for hold in self.keepalive.due:
             if alone and hold.end("RELEASED", resigned=True):
+                hold.reporter.note_shutdown()
                 self.clean_up(self.give_back(hold))
         keep(asyncio.create_task(self.close()), self.runtime.cleanups)
 
@@ -140,7 +161,8 @@ class Session(Transport):
 
     async def _send_release(self, hold: Hold, successor: str) -> bool:
         call, path = ReleaseCall(self), lease_path(hold.namespace, hold.name)
-        result, plain = hold.result or hold.default_result, Request("POST", path + "/release", {"token": hold.token})
+        result = hold.result or hold.default_result
+        plain = Request("POST", path + "/release", {"token": hold.token}, hold.report_header())
         await self._complete_if_final(hold)
         wanted = plain._replace(fields={**plain.fields, **successor_field(successor)})
         try:

@@ -97,6 +97,8 @@ class Standing:
         if self._task:
             self._task.cancel()
         if self.hold and not self.hold.given_back:
+            if not grace:
+                self.hold.reporter.note_shutdown()
             self.hold.end("MOVED" if grace else "RELEASED", resigned=not grace)
             # The lease runs out by itself if no replica answers.
             with suppress(TenureError):
@@ -104,8 +106,13 @@ class Standing:
 
     async def _acquire(self) -> None:
         # A process whose name was taken over waits until the other one is gone, or the two would fight for ever.
-        fenced = self.hold and self.hold.reason() == "RECLAIMED"
+        earlier = self.hold
+        fenced = earlier and earlier.reason() == "RECLAIMED"
         self.hold = await campaign(self.session, self.spec.but({"reclaim": False}) if fenced else self.spec)
+        self.hold.reporter.is_received = True
+        # Before the new grant, this release would have shown the node as having left.
+        if earlier and earlier.reason() == "NOT_RENEWED" and not earlier.given_back:
+            self.session.send_report(earlier)
 
     def _give_back_if_lost(self, hold: Hold) -> None:
         """Keeps the next request from waiting behind a hold that has outlasted an outage at the cluster."""
@@ -147,6 +154,9 @@ class Sharding(Standing):
         """Hands all shards over, and leaves the group."""
         if self._balancer:
             self._balancer.cancel()
+        for shard in self.shards.values():
+            if shard.hold:
+                shard.hold.reporter.note_shutdown()
         await asyncio.gather(super().stop(grace), *self._assign(set()))
 
     async def _balance(self) -> None:

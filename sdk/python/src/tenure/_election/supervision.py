@@ -20,6 +20,7 @@ from .term import BaseTerm
 # After these, the cluster keeps the lease until its deadline.
 _LASTING_LOSSES = ("NOT_RENEWED", "PREEMPTED", "CLOSED")
 _CANCEL_REASONS = {Reason.SHUTDOWN: "SHUTDOWN", Reason.UNHEALTHY: "UNHEALTHY"}
+_REPORTED_CAUSES = {**_CANCEL_REASONS, Reason.YIELD: "YIELDED"}
 
 
 class Supervision:
@@ -71,6 +72,7 @@ class Supervision:
             log.warning("The task of the leader of %s was cancelled, so its lease expires. %s", hold.name, advice)
         if not end.release:
             return session.leave_to_expire(hold)
+        hold.reporter.stop_cause = _REPORTED_CAUSES.get(self.policy.reason, "")
         note_end(hold, None, None)
         return session.release(hold)
 

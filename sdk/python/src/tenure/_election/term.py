@@ -17,6 +17,7 @@ class BaseTerm:
     def __init__(self, session: Session, hold: Hold) -> None:
         self.name, self.holder, self.token = hold.name, hold.holder, hold.token
         self._session, self._hold = session, hold
+        hold.reporter.is_received = True
         self._reason: str | None = None
         self._cancelled = Signal()
 

@@ -155,6 +155,8 @@ class DueRun:
             self._plan(hold, self._time)
             hold.is_final = True
             hold.result = HoldResult(bool(results and results.failures), message="skipped: another process has run")
+            # The result only repeats an earlier failure.
+            hold.reporter.stop_cause = "RELEASED"
 
     def pass_overlapped(self, lease: Lease) -> None:
         """Names the next due time anew at the end of a run, because the framework skips those that fall into it."""
