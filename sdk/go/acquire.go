@@ -145,6 +145,9 @@ func (c *Client) acquire(
 func (c *Client) obtain(
 	ctx context.Context, name string, options wish, wait bool, releases *sync.WaitGroup,
 ) (*Lease, error) {
+	if options.Reclaim {
+		c.keeper.noteReclaim(options.path(c, name), options.Holder)
+	}
 	deadline := now() + c.transport.timeout
 	// Further ids are free-form, so that later requests of this process cannot overtake them.
 	for id := numberedID(); ; id = rand.Text() {

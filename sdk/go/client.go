@@ -33,6 +33,8 @@ type Client struct {
 	groups map[*ShardGroup]bool
 	// works has the callbacks whose leases are neither released nor left to expire yet. The mutex guards it.
 	works map[*leaseWork]bool
+	// openReports has an element for each report-only release in progress.
+	openReports chan struct{}
 }
 
 // New makes a client, and sends nothing. It fails with [Misuse] if a URL or a file is wrong.
@@ -49,6 +51,7 @@ func NewWithCredentials(config Config, credentials Credentials) (*Client, error)
 	c.groups, c.works = map[*ShardGroup]bool{}, map[*leaseWork]bool{}
 	c.open, c.close = context.WithCancel(context.Background())
 	c.abandoned.open = c.open
+	c.openReports = make(chan struct{}, maxOpenReports)
 	if config.Discovery {
 		t.discovery = &discovery{transport: t, open: c.open, given: t.list()}
 	}

@@ -120,7 +120,12 @@ func (g *ShardGroup) Leave() error {
 // remaining shards run out by themselves.
 func (g *ShardGroup) Close() error {
 	defer g.client.forgetGroup(g)
-	return cmp.Or(g.Leave(), releaseAll(g.shards.unreleased()))
+	err := g.Leave()
+	shards := g.shards.unreleased()
+	for _, shard := range shards {
+		shard.hold.noteOutcome("SHUTDOWN", "")
+	}
+	return cmp.Or(err, releaseAll(shards))
 }
 
 // CloseKeepingShards leaves the group and stops renewing, but releases nothing. The shards are lost with the reason
@@ -164,6 +169,7 @@ func (g *ShardGroup) run() {
 	if context.Cause(g.active) != errKept {
 		drain := seconds(max(cmp.Or(g.place.options.Drain, defaultShardDrain), 0))
 		for _, shard := range g.shards.unreleased() {
+			shard.hold.note(func(f *reportFacts) { f.isLeaving = shard.hold.yieldAt == nil })
 			shard.hold.askToYield(now(), &drain)
 		}
 		g.leaveErr = cmp.Or(g.leaveErr, releaseAll(g.shards.takeAll()))

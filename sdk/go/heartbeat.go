@@ -189,6 +189,8 @@ func (h *Heartbeat) set(status HeartbeatStatus, lease *Lease) {
 }
 
 func (h *Heartbeat) run(ctx context.Context, request wish) error {
+	// unreported is the previous lease, if it was given up for lack of a renewal.
+	var unreported *Lease
 	for {
 		lease, err := h.acquire(ctx, request)
 		if lease == nil {
@@ -197,6 +199,10 @@ func (h *Heartbeat) run(ctx context.Context, request wish) error {
 			}
 			h.set(HeartbeatStatus{State: HeartbeatStopped, Err: err}, nil)
 			return err
+		}
+		// Before the new grant, this release would have shown the node as having left.
+		if unreported != nil && h.client.beginTask() {
+			go unreported.sendReport()
 		}
 		h.set(HeartbeatStatus{State: HeartbeatBeating, Token: lease.token}, lease)
 		select {
@@ -207,6 +213,9 @@ func (h *Heartbeat) run(ctx context.Context, request wish) error {
 		if ctx.Err() != nil || lost == nil {
 			defer h.set(HeartbeatStatus{State: HeartbeatStopped}, nil)
 			return h.leave(ctx, lease)
+		}
+		if unreported = nil; lost.Reason == "NOT_RENEWED" {
+			unreported = lease
 		}
 		// Two processes with one name must not take the lease from each other in turn.
 		request.Reclaim = lost.Reason != "RECLAIMED"
@@ -223,6 +232,7 @@ func (h *Heartbeat) leave(ctx context.Context, lease *Lease) error {
 		lease.hold.endLocally(keptReason)
 		return nil
 	default:
+		lease.hold.noteOutcome("SHUTDOWN", "")
 		return lease.Release(context.Background())
 	}
 }

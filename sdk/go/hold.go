@@ -61,6 +61,7 @@ type hold struct {
 	isEndedLocally bool
 	// yieldAt is the time after which renewals are refused. It is nil unless the holder is asked to yield.
 	yieldAt *time.Duration
+	facts   reportFacts
 }
 
 func newHold(terms terms, sent, duration time.Duration) *hold {
@@ -68,6 +69,7 @@ func newHold(terms terms, sent, duration time.Duration) *hold {
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
 	h.wanted, h.unwanted = context.WithCancelCause(h.ctx)
 	h.yielded = make(chan struct{})
+	h.facts = reportFacts{due: h.due, sent: noTime}
 	return h
 }
 
@@ -80,6 +82,7 @@ func unclaimedHold(terms terms, duration, validFor, sent, at time.Duration) *hol
 	}
 	h := newHold(terms, sent, validFor)
 	h.due = at + min(claimDelay, terms.renewEvery/4)
+	h.facts.due = h.due
 	return h
 }
 
@@ -89,6 +92,8 @@ func (h *hold) remaining(at time.Duration) time.Duration {
 	defer h.mutex.Unlock()
 	if left := h.deadline - h.stopBefore - at; left > 0 && h.ctx.Err() == nil {
 		return left
+	} else if h.ctx.Err() == nil {
+		h.facts.noteMissed(h.deadline-h.stopBefore, at)
 	}
 	h.finish(&LostError{Reason: "NOT_RENEWED", Cause: h.failure})
 	return 0
@@ -99,6 +104,7 @@ func (h *hold) renewed(at, sent, duration time.Duration) {
 		h.mutex.Lock()
 		defer h.mutex.Unlock()
 		h.deadline, h.failure = max(h.deadline, sent+safeDuration(duration)), nil
+		h.facts.due, h.facts.lastReason = sent+h.renewEvery, ""
 	}
 }
 
@@ -106,6 +112,7 @@ func (h *hold) failed(failure error) {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	h.failure = failure
+	h.facts.lastReason = cmp.Or(details(failure).Reason, h.facts.lastReason)
 }
 
 func (h *hold) end(reason string) {

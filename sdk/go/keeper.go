@@ -81,6 +81,7 @@ func (k *keeper) tick() {
 		items := make([]object, len(batch))
 		for i, h := range batch {
 			h.due, items[i] = unanswered, object{"token": k.holds[h].token}
+			h.note(func(f *reportFacts) { f.sent = at })
 		}
 		go k.renew(newRenewal(k.transport, batch, items, at))
 	}
@@ -108,7 +109,10 @@ func (k *keeper) renew(r *renewal) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	for i, h := range r.holds {
-		h.apply(answered.results[i], answered.sent)
+		if lease := k.holds[h]; lease != nil {
+			lease.apply(answered.results[i], answered.sent)
+		}
+		h.note(func(f *reportFacts) { f.sent = noTime })
 		h.due = answered.sent + h.interval()
 		k.wakeBy(min(h.due, now()+maxSleep))
 	}

@@ -115,7 +115,7 @@ func (l *Lease) Publish(ctx context.Context, data []byte) error {
 	if err := l.client.transport.run(ctx, renewCall([]object{item}, &results)); err != nil {
 		return err
 	}
-	l.hold.apply(results[0], sent)
+	l.apply(results[0], sent)
 	return l.Err()
 }
 
@@ -137,6 +137,8 @@ func (l *Lease) ReleaseTo(ctx context.Context, successor string) error {
 		l.releaseLost(successor)
 		return nil
 	}
+	// A Close that overtakes the goroutine below must not change the report.
+	l.reportHeader()
 	detached, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		sleep(detached, releaseGrace)
@@ -183,6 +185,7 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 			request:        func() (string, object) { return l.path + "/release", body },
 			attemptTimeout: perReplica,
 			isRelease:      true,
+			report:         l.reportHeader(),
 		}
 		outcome := ""
 		release.read = func(m *message) (bool, *Error) { outcome = m.Outcome; return true, nil }

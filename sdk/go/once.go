@@ -39,6 +39,7 @@ func (c *Client) Once(ctx context.Context, name string, due time.Time, options O
 		return run, err
 	}
 	if err := run.complete(ctx, nil); err != nil {
+		run.hold.setReceived(false)
 		_ = run.resign()
 		return nil, err
 	}

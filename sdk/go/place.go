@@ -50,6 +50,9 @@ func (p *place) follow(ctx context.Context, offers chan<- offer) error {
 func (p *place) listen(ctx context.Context, offers chan<- offer) (last *message, err error) {
 	stream := &call{maxSilence: maxQueueSilence}
 	stream.request = func() (string, object) {
+		if p.options.Reclaim && !p.hasJoined {
+			p.client.keeper.noteReclaim(p.client.path(p.name), p.options.Holder)
+		}
 		body := p.options.body(p.id)
 		body["shards"], body["reclaim"] = p.count, p.options.Reclaim && !p.hasJoined
 		return p.client.path(p.name) + "/acquire", body

@@ -34,8 +34,13 @@ type Results struct {
 
 // SetResult says how the work went. The completion or the release sends it, and the cluster keeps the first it gets.
 func (l *Lease) SetResult(result HoldResult) {
-	result.Message = strings.ToValidUTF8(result.Message[:min(len(result.Message), maxMessageBytes)], "")
+	result.Message = truncated(result.Message)
 	l.result.Store(&result)
+}
+
+// truncated returns the part of a message that the cluster keeps, as valid text.
+func truncated(message string) string {
+	return strings.ToValidUTF8(message[:min(len(message), maxMessageBytes)], "")
 }
 
 // perform calls work, and makes its error or panic the failure of the hold, unless the work was asked to stop. The
@@ -45,6 +50,9 @@ func (l *Lease) perform(ctx context.Context, work func(context.Context, *Lease) 
 	defer cancel()
 	failure := "panic"
 	defer func() {
+		if failure != "" {
+			l.hold.noteOutcome("FAILED", failure)
+		}
 		if own := l.result.Load(); failure != "" && (own == nil || !own.Failed) {
 			l.SetResult(HoldResult{Failed: true, Message: failure})
 		}
@@ -54,6 +62,10 @@ func (l *Lease) perform(ctx context.Context, work func(context.Context, *Lease) 
 	failure, l.mustExpire = "", false
 	if err != nil && l.stepDown() == nil && ctx.Err() != context.Canceled && !errors.Is(err, context.Canceled) {
 		failure = typeName(err)
+	} else if ctx.Err() == context.Canceled {
+		l.hold.noteOutcome("SHUTDOWN", "")
+	} else if err == nil {
+		l.hold.noteOutcome("FINISHED", "")
 	}
 	return err
 }

@@ -68,6 +68,7 @@ func (e *Election) RunUntil(
 		}
 		term := newSupervisor(ctx, period.leader, running)
 		if term.isShuttingDown() || period.standby.Err() != nil || running.lease.Err() != nil {
+			running.lease.hold.setReceived(false)
 			running.finish()
 			continue
 		}

@@ -56,6 +56,7 @@ func (s *shardSet) add(shard *Lease) {
 		earlier.hold.end("REVOKED")
 	}
 	shard.set, s.byNumber[*shard.number] = s, shard
+	shard.hold.setReceived(false)
 	element := s.ready.PushBack(nil)
 	element.Value = readyShard{shard, context.AfterFunc(shard.hold.wanted, func() {
 		if s.withdraw(element) {
@@ -95,6 +96,7 @@ func (s *shardSet) take(ctx context.Context) *Lease {
 		if shard := element.Value.(readyShard); shard.stepDown() == nil && shard.unwatch() {
 			s.ready.Remove(element)
 			s.signal()
+			shard.hold.setReceived(true)
 			return shard.Lease
 		}
 	}

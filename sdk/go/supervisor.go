@@ -52,13 +52,16 @@ func (s *supervisor) run(work func(context.Context, *Term) error) (afterTerm, er
 		return work(s.ctx, &Term{s.work})
 	}))
 	s.cancel(nil)
+	s.lease.hold.note(func(f *reportFacts) { f.stopCause = stopCauses[s.policy.reason] })
 	if action.then == thenStillRunning {
 		s.work.givenUpAt.Store(int64(now()))
 	} else if result.err == nil {
 		s.lease.noteSuccess()
+		s.lease.hold.noteOutcome("FINISHED", "")
 	} else if action.then == thenFail && !isClosed(s.lease.hold.yielded) {
 		// The text of the error may contain secrets.
 		s.lease.SetResult(HoldResult{Failed: true, Message: typeName(result.err)})
+		s.lease.hold.noteOutcome("FAILED", typeName(result.err))
 	}
 	if !action.release {
 		s.work.mustExpire.Store(true)

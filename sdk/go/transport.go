@@ -78,6 +78,8 @@ type call struct {
 	overwrites bool
 	// isRelease allows hedges behind one address.
 	isRelease bool
+	// report is the value of the Tenure-Report header, unless it is empty.
+	report string
 	// onFailure is told of each failed attempt, unless it is nil.
 	onFailure func(*Error)
 	// inDoubt is set once a failed attempt may have taken effect.
@@ -306,6 +308,9 @@ func (t *transport) send(
 	request.Header.Set("User-Agent", userAgent)
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("Tenure-Timeout", seconds(timeout).String())
+	if c.report != "" {
+		request.Header.Set("Tenure-Report", c.report)
+	}
 	if t.token != nil {
 		token, err := t.token(ctx)
 		if err != nil {
