@@ -181,6 +181,7 @@ async fn dispatch(
         Command::Apply(args) => apply::apply(client, printer, namespace, args).await,
         Command::Delete(args) => commands::delete::delete(client, printer, namespace, args).await,
         Command::History(args) => history::history(client, printer, namespace, args).await,
+        Command::Why(args) => commands::why::why(client, printer, namespace, args).await,
         Command::Exec(args) => exec::exec(client, namespace, args, inherited).await,
         Command::Shards(args) => shards::shards(client, namespace, args, inherited).await,
         Command::Cron(args) => cron::cron(client, namespace, args, inherited).await,

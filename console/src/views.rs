@@ -12,7 +12,9 @@ use crate::{
     pace::Pace,
     part::Part,
     screen::Screen,
-    screens::{cluster, elections, groups, heartbeats, holds::Holds, lease, leases, overview, schedules, timeline},
+    screens::{
+        cluster, elections, groups, heartbeats, holds::Holds, lease, leases, overview, schedules, timeline, why,
+    },
 };
 
 /// The time for which a view is used. A change is visible within a second.
@@ -111,10 +113,21 @@ impl Views {
             Screen::Overview(_) => (INTERVAL, MAX_OVERVIEW_INTERVAL),
             _ => (INTERVAL, INTERVAL),
         };
+        let finish = |mut parts: Vec<Part>, cost: Duration| {
+            parts.push(Part::new("doubt", doubt(is_current)));
+            View { parts, expires_at: self.replica.elapsed() + cost.clamp(shortest, longest) }
+        };
         let render: Render = match screen {
             Screen::Overview(filter) => {
                 let health = self.cluster().await?.parts[0].clone();
-                Box::new(move |replica| overview::render(replica, &filter, health))
+                let (overview, cost) = self.paced(move |replica| overview::render(replica, &filter, health)).await?;
+                let mut explanations = Vec::new();
+                for key in &overview.changed {
+                    // The newest hold may be the current one.
+                    let latest = self.replica.explanations(key, 2).await.into_iter().next();
+                    explanations.extend(latest.map(|explanation| (key.clone(), explanation)));
+                }
+                return Ok(finish(overview.with_explanations(why::panel(&explanations)), cost));
             }
             Screen::Leases(filter) => Box::new(move |replica| leases::render(replica, &filter)),
             Screen::Elections(filter) => Box::new(move |replica| elections::render(replica, &filter)),
@@ -123,16 +136,16 @@ impl Views {
             Screen::Schedules(filter) => Box::new(move |replica| schedules::render(replica, &filter)),
             Screen::Lease(key) => {
                 let (list, facts, notes) = self.replica.history_with_notes(&key, timeline::MAX_HOLDS).await;
-                Box::new(move |replica| lease::render(replica, &key, &Holds { list, facts, notes }))
+                let explanations = self.replica.explanations(&key, timeline::MAX_HOLDS).await;
+                Box::new(move |replica| lease::render(replica, &key, &Holds { list, facts, notes, explanations }))
             }
             Screen::Cluster => {
                 let report = self.replica.cluster().await;
                 Box::new(move |replica| cluster::render(&report, replica.wall_time()))
             }
         };
-        let (mut parts, cost) = self.paced(render).await?;
-        parts.push(Part::new("doubt", doubt(is_current)));
-        Ok(View { parts, expires_at: self.replica.elapsed() + cost.clamp(shortest, longest) })
+        let (parts, cost) = self.paced(render).await?;
+        Ok(finish(parts, cost))
     }
 
     /// Does work on another thread when its turn has come. Returns its result, and the time that it counts for.

@@ -139,6 +139,13 @@ impl<'a> LeaseRef<'a> {
         view::standing(self.hot, self.cold, self.leases.clock)
     }
 
+    /// Returns the revision at which the lease's last hold ended, if one has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_end_revision(&self) -> Option<u64> {
+        self.cold.past_holds().last().map(|past| past.hold().end_revision)
+    }
+
     /// Returns the number of waiters, detached ones included.
     #[must_use]
     pub fn waiters(&self) -> usize {

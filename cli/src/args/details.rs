@@ -47,13 +47,23 @@ const WATCH: &[&str] = &[
 const HISTORY: &[&str] = &[
     "Each row is one period of ownership, newest first. The command shows up to 100 rows by default, and up to 1,000 \
      with `--limit`. If the cluster authenticates clients, PRINCIPAL shows who acquired the lease. REASON is HELD for \
-     the current holder, and PREEMPTED if the lease expired after a yield request.",
+     the current holder, and PREEMPTED if the lease expired after a yield request. CAUSE says what led to the end, \
+     with a question mark if it is only inferred. `tenure why` explains it.",
+    "With `--since` and no name, each row is a period that ended in the namespace, or in the cluster with `-A`. GAP is \
+     the time without a holder that followed. Leases that ended together are summarised on stderr.",
     "For a job, DUE is the scheduled time, COMPLETED is `yes`, `no` or `running`, and ATTEMPT numbers the attempts at \
      one run. Recent schedule changes are printed to stderr.",
     "RESULT is `ok`, or a failure such as `exit 42`. `exec`, `cron` and `shards` record the exit code or signal, but \
      never the command's output. There is no result if `--min-hold` left the lease to expire.",
     "For a group or semaphore, a second table shows the history of its shards or permits. This table goes to stderr \
      unless stdout is a terminal. In JSON and YAML, it is in `subleaseHolds`, and schedule changes are in `periods`.",
+];
+const WHY: &[&str] = &[
+    "The explanation says what happened, how long there was no holder, and what to change. Anything that is only \
+     inferred follows a semicolon in the first sentence. Times are in UTC. Scripts should read `.hold.ending` from \
+     `-o json`, because the wording may change.",
+    "A holder that was paused or cut off reports that when it is back, so the explanation can improve later. If the \
+     default namespace has no lease with this name, the command looks for a node. It requires the history permission.",
 ];
 const ACQUIRE: &[&str] = &[
     "Without `-o`, `acquire` prints only the token to stdout, and messages to stderr. If stdout is closed or \
@@ -230,6 +240,7 @@ pub(super) fn add(program: clap::Command) -> clap::Command {
         ("list", LIST),
         ("watch", WATCH),
         ("history", HISTORY),
+        ("why", WHY),
         ("acquire", ACQUIRE),
         ("renew", RENEW),
         ("revoke", REVOKE),

@@ -2,7 +2,7 @@
 
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Commands that coordinate work", &["exec", "elect", "cron", "shards", "heartbeat", "fence", "mcp"]),
-    ("Commands that show status", &["get", "list", "history", "watch", "jobs", "groups", "nodes", "top"]),
+    ("Commands that show status", &["get", "list", "why", "history", "watch", "jobs", "groups", "nodes", "top"]),
     ("Commands that change leases", &["acquire", "renew", "release", "yield", "revoke", "apply", "delete"]),
     ("Commands for the cluster", &["cluster", "whoami", "can"]),
     ("Commands for Kubernetes", &["kubeconfig", "kubernetes"]),

@@ -24,7 +24,7 @@ use crate::{
     },
     commands::{
         access, apply, context, cron, elect, exec, global::Global, heartbeat, help, history, hold, jobs, kubeconfig,
-        kubernetes, mcp, nodes, read, revoke, shards, top, yielding,
+        kubernetes, mcp, nodes, read, revoke, shards, top, why, yielding,
     },
 };
 
@@ -212,8 +212,11 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  tenure delete report-job")]
     Delete(crate::commands::delete::DeleteArgs),
     /// Show who held a lease, when, and why their ownership ended
-    #[command(after_help = "Example:\n  tenure history report-job --limit 10")]
+    #[command(after_help = help::HISTORY)]
     History(history::HistoryArgs),
+    /// Explain why a leader, lock holder or node changed
+    #[command(after_help = help::WHY)]
+    Why(why::WhyArgs),
     /// Run a command while holding a lease, and stop it if the lease is lost
     #[command(after_help = help::EXEC)]
     Exec(exec::args::ExecArgs),

@@ -11,11 +11,12 @@ use super::unknown_flag::is_typo;
 use crate::base::command::is_read_only;
 
 /// Words that may be questions, and the read-only command that answers each.
-const QUESTIONS: [(&str, &str); 13] = [
+const QUESTIONS: [(&str, &str); 14] = [
     ("describe show inspect info", "tenure get NAME"),
     ("leader leaders election elected holder holders owner who observe", "tenure get NAME"),
     ("ls ps lease leases locks elections semaphores select", "tenure list"),
     ("log logs events released revoked expired", "tenure history NAME"),
+    ("explain reason cause", "tenure why NAME"),
     ("renewals", "tenure watch --renewals"),
     ("heartbeats", "tenure nodes"),
     ("status member members endpoint", "tenure cluster status"),

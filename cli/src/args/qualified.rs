@@ -76,7 +76,8 @@ fn lease_arguments(command: &mut Command) -> Vec<&mut String> {
         Command::Release(args) => vec![&mut args.name],
         Command::Revoke(args) => vec![&mut args.name],
         Command::Yield(args) => vec![&mut args.name],
-        Command::History(args) => vec![&mut args.name],
+        Command::History(args) => args.name.iter_mut().collect(),
+        Command::Why(args) => vec![&mut args.name],
         Command::Shards(args) => vec![&mut args.name],
         Command::Cron(args) => vec![&mut args.name],
         Command::Elect(args) => vec![&mut args.name],
@@ -115,7 +116,7 @@ mod tests {
     fn qualified_name_equals_the_namespace_flag_in_every_command() {
         let commands = "get @,get lease @ @:1,get --subleases-of @,list --subleases-of @,watch @,\
             watch --subleases-of @,delete @,exec @ -- ls a/b,renew @ --token 1,heartbeat @,can get @,acquire @,\
-            release @ --token 1,revoke @,yield @:3,history @,shards @ --count 1 -- ls,cron @ */5 -- ls,elect @,\
+            release @ --token 1,revoke @,yield @:3,history @,why @,shards @ --count 1 -- ls,cron @ */5 -- ls,elect @,\
             fence postgresql @ --table t,jobs run @,jobs pause @,jobs resume @,jobs cancel @,jobs skip @,jobs ack @";
         for command in commands.split(',') {
             let expected = leases(&format!("-n shop {}", command.replace('@', "job"))).unwrap();

@@ -30,10 +30,11 @@ pub(crate) fn tenure(words: &[&str], flags: &[(&str, &str)]) -> String {
 }
 
 /// The commands that change nothing, whatever their arguments are.
-const READ_ONLY: [&str; 19] = [
+const READ_ONLY: [&str; 20] = [
     "get",
     "list",
     "history",
+    "why",
     "why",
     "watch",
     "groups",

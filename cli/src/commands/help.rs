@@ -25,6 +25,14 @@ Examples:
   tenure list -A                                Show all leases in the cluster
   tenure list -n jobs -o yaml > jobs.yaml       Export a namespace for `tenure apply`
   tenure list --subleases-of gpus -o wide       Show who shares a lease";
+pub(crate) const HISTORY: &str = "\
+Examples:
+  tenure history report-job --limit 10          Show the last ten holders of a lease
+  tenure history -A --since 10m                 Show everything that ended in the last ten minutes";
+pub(crate) const WHY: &str = "\
+Examples:
+  tenure why scheduler                          Explain the latest change
+  tenure why scheduler --at 03:12               Explain the change nearest to that time";
 pub(crate) const ACQUIRE: &str = "\
 Examples:
   TOKEN=$(tenure acquire report-job --duration 60s)    Acquire the lease for a minute

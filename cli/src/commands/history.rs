@@ -2,21 +2,38 @@
 
 use std::cmp::Reverse;
 
+use jiff::Timestamp;
 use tenure_client::{
     Client, Error,
     v1::{self, GetRequest, HistoryRequest, ListRequest},
 };
 
-use super::read::{PAGE_SIZE, with_whereabouts};
+use super::{
+    ended,
+    read::{PAGE_SIZE, with_whereabouts},
+};
 use crate::{
-    base::{clock, fail::Failed, note::note},
-    output::{jobs, left_out, print::Printer, results, rows, runs, sharing::SHARED_HOLDER, view},
+    base::{clock, fail::Failed, moment, note::note, text::timestamp},
+    output::{endings, jobs, left_out, print::Printer, results, rows, runs, sharing::SHARED_HOLDER, view},
 };
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct HistoryArgs {
-    /// Lease name, or NAME:NUMBER for a permit, read lock or shard
-    pub(crate) name: String,
+    /// Lease name, or NAME:NUMBER for a permit, read lock or shard; omit it with --since to list all leases
+    #[arg(required_unless_present = "since")]
+    pub(crate) name: Option<String>,
+    /// Show only what ended at or after this time, such as 10m (ago), 03:12 (local time) or 2027-01-04T03:12:00Z
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    pub(crate) since: Option<Timestamp>,
+    /// Show only what ended at or before this time
+    #[arg(long, value_name = "TIME", value_parser = moment::parse, requires = "since", conflicts_with = "name")]
+    pub(crate) until: Option<Timestamp>,
+    /// Include all namespaces
+    #[arg(short = 'A', long, conflicts_with = "name")]
+    pub(crate) all_namespaces: bool,
+    /// Continue a list that ended with this token
+    #[arg(long, value_name = "TOKEN", conflicts_with = "name")]
+    pub(crate) page_token: Option<String>,
     /// Maximum number of entries to show, newest first
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) limit: u32,
@@ -31,15 +48,16 @@ pub(crate) async fn history(
     namespace: &str,
     args: HistoryArgs,
 ) -> Result<(), Failed> {
-    let request = HistoryRequest { namespace: namespace.into(), name: args.name.clone(), limit: args.limit };
+    let Some(name) = &args.name else { return ended::list(client, printer, namespace, args).await };
+    let request = HistoryRequest { namespace: namespace.into(), name: name.clone(), limit: args.limit };
     let answer = match client.raw().history(request.clone()).await {
         Ok(answer) => answer,
-        Err(error) => return Err(with_whereabouts(client, &args.name, error).await),
+        Err(error) => return Err(with_whereabouts(client, name, error).await),
     };
     let (mut job, mut shared) = (None, Vec::new());
     if answer.holds.is_empty() || answer.holds.iter().any(is_run) {
         // The holds are shown all the same if the lease is deleted, or may not be read.
-        let get = GetRequest { namespace: namespace.into(), name: args.name.clone(), ..Default::default() };
+        let get = GetRequest { namespace: namespace.into(), name: name.clone(), ..Default::default() };
         job = client.raw().get(get).await.ok().and_then(|answer| answer.lease?.job);
     }
     let v1::Job { periods, account, .. } = *job.unwrap_or_default();
@@ -50,7 +68,10 @@ pub(crate) async fn history(
             Vec::new()
         });
     }
-    let holds: Vec<Numbered> = answer.holds.into_iter().map(|hold| (None, hold)).collect();
+    let mut holds: Vec<Numbered> = answer.holds.into_iter().map(|hold| (None, hold)).collect();
+    let is_recent = |(_, hold): &Numbered| timestamp(hold.end_time.as_ref()).is_none_or(|end| Some(end) >= args.since);
+    holds.retain(is_recent);
+    shared.retain(is_recent);
     if printer.is_document() {
         return printer.document(&view::Holds {
             holds: holds.iter().map(document).collect(),
@@ -61,7 +82,8 @@ pub(crate) async fn history(
         });
     }
     if holds.is_empty() {
-        note(&format!("Nobody is known to have held {namespace}/{}.", args.name));
+        let when = if args.since.is_some() { " in that time" } else { "" };
+        note(&format!("Nobody is known to have held {namespace}/{name}{when}."));
     } else {
         printer.text(&table(printer, &holds))?;
     }
@@ -113,6 +135,7 @@ fn table(printer: Printer, holds: &[Numbered]) -> String {
         ("COMPLETED", any(is_run)),
         ("ATTEMPT", any(|hold| hold.attempt > 0)),
         ("RESULT", any(|hold| hold.result.is_some())),
+        ("CAUSE", any(|hold| hold.ending.is_some())),
     ];
     let mut headers = if wide { rows::HOLD_WIDE } else { rows::HOLD }.to_vec();
     headers.extend(further.iter().filter_map(|(header, is_shown)| is_shown.then_some(*header)));
@@ -120,7 +143,7 @@ fn table(printer: Printer, holds: &[Numbered]) -> String {
         let [number, attempt] = [*number, Some(hold.attempt).filter(|attempt| *attempt > 0)]
             .map(|count| count.map_or_else(rows::dash, |count| count.to_string()).into());
         let [due, completed] = runs::run(hold);
-        let cells = [number, due, completed, attempt, results::cell(hold.result.as_ref())];
+        let cells = [number, due, completed, attempt, results::cell(hold.result.as_ref()), endings::cause(hold)];
         let mut row = rows::hold(hold, wide, now);
         row.extend(cells.into_iter().zip(further).filter_map(|(cell, (_, is_shown))| is_shown.then_some(cell)));
         row

@@ -7,6 +7,7 @@ pub(crate) mod context;
 pub(crate) mod cron;
 pub(crate) mod delete;
 pub(crate) mod elect;
+mod ended;
 #[cfg_attr(not(target_os = "linux"), path = "exec/without_linux.rs")]
 pub(crate) mod exec;
 pub(crate) mod fence;
@@ -25,4 +26,5 @@ pub(crate) mod revoke;
 pub(crate) mod shards;
 pub(crate) mod terms;
 pub(crate) mod top;
+pub(crate) mod why;
 pub(crate) mod yielding;

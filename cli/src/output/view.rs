@@ -14,6 +14,7 @@ use crate::{
     base::text::{duration, json_duration, timestamp, to_the_millisecond},
     manifest,
     output::{
+        endings::Ending,
         first_release::{FlatLease, FlatLeases},
         groups::{self, Group},
         jobs::{Job, Period},
@@ -331,6 +332,8 @@ pub(crate) struct Hold {
     request: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) number: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ending: Option<Ending>,
 }
 
 impl From<&v1::Hold> for Hold {
@@ -350,6 +353,7 @@ impl From<&v1::Hold> for Hold {
             attempt: hold.attempt,
             request: hold.request,
             number: None,
+            ending: hold.ending.as_deref().map(Ending::from),
         }
     }
 }

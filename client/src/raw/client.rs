@@ -183,6 +183,24 @@ impl RawClient {
         self.unary(call, request, async |channel, request| lease_service(channel).history(request).await).await
     }
 
+    /// Explains why the holder of a lease changed. Requires replicas of 0.1.6.
+    ///
+    /// # Errors
+    /// The errors of every read.
+    pub async fn explain(&self, request: v1::ExplainRequest) -> Result<v1::ExplainResponse, Error> {
+        let call = Call::new("explain", &request.namespace, &request.name, Effect::Read);
+        self.unary(call, request, async |channel, request| lease_service(channel).explain(request).await).await
+    }
+
+    /// Returns one page of the ownership periods that ended in a time range. Requires replicas of 0.1.6.
+    ///
+    /// # Errors
+    /// The errors of every read.
+    pub async fn list_ended(&self, request: v1::ListEndedRequest) -> Result<v1::ListEndedResponse, Error> {
+        let call = Call::new("history", &request.namespace, "", Effect::Read);
+        self.unary(call, request, async |channel, request| lease_service(channel).list_ended(request).await).await
+    }
+
     /// Renews holds once, on a stream of its own. For repeated renewals use [`RawClient::renew_stream`].
     ///
     /// # Errors

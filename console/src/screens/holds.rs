@@ -1,21 +1,27 @@
 //! The holds of one lease: how each has ended, and for how long nobody is known to have held the lease after it.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 use tenure_lease::{
     EndReason, Hold, HoldFacts, LeaseKey, QUARANTINE_HOLDER, SHARED_HOLDER, UnixMillis,
     engine::{HoldNote, HoldResult},
 };
+use tenure_proto::v1;
 
-use super::{badge, holder_of_hold};
+use super::{badge, holder_of_hold, why};
 use crate::{LeaseReport, Replica, text};
 
 /// Some holds in a row, the newest first.
+#[derive(Default)]
 pub(crate) struct Holds {
     pub(crate) list: Vec<Hold>,
     /// One entry for each hold, or none at all.
     pub(crate) facts: Vec<HoldFacts>,
     /// The notes of those holds that have one.
     pub(crate) notes: Vec<HoldNote>,
+    /// The explanations of the ended holds, where the viewer may read the history.
+    pub(crate) explanations: Vec<v1::ExplainResponse>,
 }
 
 impl Holds {
@@ -24,11 +30,20 @@ impl Holds {
         let key = LeaseKey::trusted(lease.namespace.clone(), lease.name.clone());
         let view = replica.view(&key);
         let notes = holds.iter().filter_map(|hold| view.as_ref()?.work().note(hold.token).cloned()).collect();
-        Self { list: holds.clone(), facts: replica.hold_facts(&key, holds), notes }
+        Self { list: holds.clone(), facts: replica.hold_facts(&key, holds), notes, ..Self::default() }
     }
 
     pub(super) fn note(&self, at: usize) -> Option<&HoldNote> {
         self.notes.iter().find(|note| note.token == self.list[at].token)
+    }
+
+    pub(super) fn explanation(&self, at: usize) -> Option<&v1::ExplainResponse> {
+        self.explanations.iter().find(|it| it.hold.as_ref().is_some_and(|hold| hold.token == self.list[at].token))
+    }
+
+    /// Returns the word for the cause of a hold's end.
+    pub(super) fn cause(&self, at: usize) -> &'static str {
+        self.explanation(at).and_then(why::cause).unwrap_or_else(|| self.ending(at).0)
     }
 
     pub(super) fn result(&self, at: usize) -> Option<&HoldResult> {
@@ -71,10 +86,19 @@ impl Holds {
         Some(self.facts(at).renew_time.map_or(end, |renewal| renewal.min(end)))
     }
 
-    /// Returns the milliseconds from the last sign of a holder to the next grant, or until now.
+    /// Returns the time of the grant that followed a hold, or `now`.
+    pub(super) fn next_grant(&self, at: usize, now: UnixMillis) -> UnixMillis {
+        at.checked_sub(1).map_or(now, |next| self.list[next].acquire_time)
+    }
+
+    /// Returns the milliseconds from when a holder stopped to the next grant, or until now.
     pub(super) fn gap_after(&self, at: usize, now: UnixMillis) -> u64 {
-        let next_grant = at.checked_sub(1).map_or(now, |next| self.list[next].acquire_time);
-        self.last_sign(at).map_or(0, |sign| next_grant.0.saturating_sub(sign.0))
+        let ending = self.explanation(at).and_then(|it| it.hold.as_ref()?.ending.as_ref());
+        let explained = ending.and_then(|ending| Duration::try_from(ending.without_holder?).ok());
+        match explained {
+            Some(gap) => u64::try_from(gap.as_millis()).unwrap_or(u64::MAX),
+            None => self.last_sign(at).map_or(0, |sign| self.next_grant(at, now).0.saturating_sub(sign.0)),
+        }
     }
 
     /// Returns the sum of all gaps.
@@ -96,7 +120,9 @@ impl Holds {
 
     /// Says when a hold that ran out was renewed last, and how long that was before the next grant.
     pub(super) fn last_renewal(&self, at: usize, now: UnixMillis) -> Option<String> {
-        let (time, gap) = (text::moment(self.facts(at).renew_time?, now), text::span(self.gap_after(at, now)));
+        let renewal = self.facts(at).renew_time?;
+        let time = text::moment(renewal, now);
+        let gap = text::between(renewal, self.next_grant(at, now));
         Some(format!("Last renewal {time}, {gap} {}.", if at == 0 { "ago" } else { "before the next grant" }))
     }
 }
@@ -121,7 +147,7 @@ pub(super) mod tests {
     fn a_restore_is_told_from_a_revocation() {
         let revoked = Some((0, EndReason::Revoked));
         let list = vec![hold(QUARANTINE_HOLDER, 0, None), hold("second", 0, revoked), hold("first", 0, revoked)];
-        let holds = Holds { list, facts: Vec::new(), notes: Vec::new() };
+        let holds = Holds { list, ..Holds::default() };
         assert_eq!(
             [0, 1, 2].map(|at| holds.ending(at).1),
             ["Previous holders may be active.", "The cluster was restored.", "Revoked by an operator."]
@@ -135,7 +161,7 @@ pub(super) mod tests {
             hold("killed", 1_200, Some((20_000, EndReason::Expired))),
             hold("polite", 0, Some((1_000, EndReason::Released))),
         ];
-        let mut holds = Holds { list, facts: vec![HoldFacts::default(); 3], notes: Vec::new() };
+        let mut holds = Holds { list, facts: vec![HoldFacts::default(); 3], ..Holds::default() };
         holds.facts[1].renew_time = Some(UnixMillis(15_000));
         let now = UnixMillis(30_000);
         assert_eq!(holds.time_without_holder(now), 5_200);

@@ -11,7 +11,7 @@ use super::{
     shards::{MAX_WORKERS, ShardMap},
     status,
     subleases::{Subleases, share},
-    time_left, timeline,
+    time_left, timeline, why,
 };
 use crate::{LeaseReport, Replica, Right, part::Part, text, verb::Verb};
 
@@ -54,6 +54,8 @@ pub(crate) fn render(replica: &dyn Replica, key: &LeaseKey, history: &Holds) -> 
     let mut parts = vec![Part::new("", link_to_whole(key, line.is_some_and(|(line, _)| is_group(&line.lease))))];
     parts.extend(job::parts(runs.as_ref(), now));
     parts.push(Part::new("", summary));
+    // Jobs and groups have their own accounts of what happened.
+    parts.push(why::latest(history.explanations.first().filter(|_| group.is_none() && runs.is_none())));
     let actionable = report.filter(|_| shards.is_none());
     parts.extend(Verb::ALL.map(|verb| {
         Part::new("action", actionable.map(|report| button(&report.lease, verb)).unwrap_or_default())

@@ -15,6 +15,7 @@ pub(crate) mod schedules;
 mod shards;
 mod subleases;
 pub(crate) mod timeline;
+pub(crate) mod why;
 
 use std::borrow::Cow;
 

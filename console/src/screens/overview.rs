@@ -9,7 +9,7 @@ use std::{
 };
 
 use maud::{Markup, html};
-use tenure_lease::{Event, LeaseKey, LeaseRef, LeaseState, Leases, engine::JobState};
+use tenure_lease::{Event, LeaseKey, LeaseRef, LeaseState, Leases, UnixMillis, engine::JobState};
 
 use super::{
     badge,
@@ -25,6 +25,8 @@ use crate::{
 };
 
 const MAX_ROWS: usize = 4;
+/// The place of the explanations: after the cluster, the elections and the nodes.
+const EXPLANATIONS_AT: usize = 3;
 /// The wait from which on a lock needs attention, and the number of queues and of their places that are examined for it.
 const LONG_WAIT_MS: u64 = 60_000;
 const MAX_QUEUES: u64 = 1_000;
@@ -64,6 +66,11 @@ impl<'a, K: Ord> Troubled<'a, K> {
         };
         Part::new("panel card", html)
     }
+
+    /// Returns the panel of an optional feature, which is empty unless that is in use.
+    fn panel_if_used(&self, panel: &Panel<'_>, detail: impl Fn(&K, &LeaseRef<'a>) -> Markup) -> Part {
+        if self.among == 0 { Part::new("panel card", html! {}) } else { self.panel(panel, detail) }
+    }
 }
 
 /// The words of a panel.
@@ -79,6 +86,10 @@ struct Panel<'a> {
 /// Everything that needs attention.
 #[derive(Default)]
 struct Findings<'a> {
+    /// Those whose leader went silent come first.
+    leaderless: Troubled<'a, bool>,
+    /// The elections that have lost a leader, the latest first.
+    changed: Troubled<'a, Reverse<u64>>,
     failed: Troubled<'a, ()>,
     overdue: Troubled<'a, ()>,
     without_runner: Troubled<'a, ()>,
@@ -97,6 +108,9 @@ impl<'a> Findings<'a> {
         let (has_runs, now, mut found) = (runs::finder(changes), replica.wall_time(), Self::default());
         for lease in chosen {
             found.contended.among += u64::from(lease.state() == LeaseState::Held);
+            if screen::kind(replica, &lease) == "election" {
+                found.add_election(lease);
+            }
             if is_contended(&lease) {
                 let is_long = found.contended.count < MAX_QUEUES && has_long_wait(replica, &lease);
                 found.contended.add(1, Reverse((is_long, lease.waiters())), lease);
@@ -125,6 +139,16 @@ impl<'a> Findings<'a> {
         found
     }
 
+    fn add_election(&mut self, lease: LeaseRef<'a>) {
+        self.leaderless.among += 1;
+        if lease.state() != LeaseState::Held || lease.is_unelected() {
+            self.leaderless.add(1, lease.state() == LeaseState::Free, lease);
+        }
+        if let Some(revision) = lease.last_end_revision() {
+            self.changed.add(1, Reverse(revision), lease);
+        }
+    }
+
     fn add_job(&mut self, lease: LeaseRef<'a>, states: &[JobState]) {
         self.jobs.insert(lease.key());
         for (state, troubled) in [
@@ -145,8 +169,22 @@ fn has_long_wait(replica: &dyn Replica, lease: &LeaseRef<'_>) -> bool {
     report.is_some_and(|report| report.queue.iter().any(|place| place.waited_ms >= Some(LONG_WAIT_MS)))
 }
 
+/// The overview, except for the explanations, which come from the history.
+pub(crate) struct Overview {
+    parts: Vec<Part>,
+    /// The elections that changed last.
+    pub(crate) changed: Vec<LeaseKey>,
+}
+
+impl Overview {
+    pub(crate) fn with_explanations(mut self, explanations: Part) -> Vec<Part> {
+        self.parts.insert(EXPLANATIONS_AT, explanations);
+        self.parts
+    }
+}
+
 /// `health` is the line about the cluster.
-pub(crate) fn render(replica: &dyn Replica, filter: &Filter, health: Part) -> Vec<Part> {
+pub(crate) fn render(replica: &dyn Replica, filter: &Filter, health: Part) -> Overview {
     let (leases, changes, now) = (replica.leases(), replica.changes(), replica.wall_time());
     let chosen = leases.iter().filter(|lease| filter.namespace.is_empty() || filter.namespace == lease.key().0);
     let found = Findings::of(replica, chosen, &changes);
@@ -160,7 +198,8 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter, health: Part) -> Ve
     let jobs = if found.examined > MAX_EXAMINED { &*unexamined } else { "jobs" };
     let waits =
         if found.contended.first.keys().any(|(Reverse((is_long, _)), _)| *is_long) { "contended" } else { "idle" };
-    let [failed, overdue, without_runner, gone, unheld, failing, contended] = [
+    let [leaderless, failed, overdue, without_runner, gone, unheld, failing, contended] = [
+        panel("Elections without a leader", to("elections", chosen, ""), "nobody", "elections", "None found."),
         panel("Failed runs", to("jobs", chosen, "failing"), "failing", "jobs", "No job is failing."),
         panel("Overdue runs", to("jobs", chosen, "overdue"), "overdue", jobs, "No run is overdue."),
         panel("Jobs without a runner", to("jobs", chosen, "without a runner"), "nobody", "jobs", "None found."),
@@ -169,31 +208,42 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter, health: Part) -> Ve
         panel("Failing shards", to("shards", chosen, "failing"), "failing", "shards", "No shard is failing."),
         panel("Contended leases", to("leases", chosen, "contended"), waits, "held leases", "No lock has waiters."),
     ];
-    vec![
+    let parts = vec![
         health.needing(Right::Status),
-        found.failed.panel(&failed, |(), job| {
-            job.view().work().results.as_ref().map(|it| result(&it.last)).unwrap_or_default()
-        }),
-        found.overdue.panel(&overdue, |(), job| {
-            let overdue = Runs::look_up(replica, job).and_then(|runs| runs.overdue(now));
-            html! { @if let Some((due, why)) = overdue { (why) ", due " (text::between(due, now)) " ago" } }
-        }),
-        found
-            .without_runner
-            .panel(&without_runner, |(), job| Runs::look_up(replica, job).map(|it| it.schedule()).unwrap_or_default()),
+        found.leaderless.panel(&leaderless, |_, election| without_leader(election, now)),
         found.gone.panel(&gone, |(), node| {
             html! { @if let Some(time) = node.to_lease().renew_time { "no heartbeat for " (text::between(time, now)) } }
         }),
-        found.unheld.panel(&unheld, |Reverse(count), group| part_of_group(*count, group)),
-        found.failing.panel(&failing, |Reverse(count), group| part_of_group(*count, group)),
         found.contended.panel(&contended, |Reverse((is_long, waiters)), lease| {
             html! {
                 (text::count(*waiters as u64)) " waiting · " (present_holder(&lease.to_lease()))
                 @if *is_long { " " (badge("long wait")) }
             }
         }),
+        found.failed.panel_if_used(&failed, |(), job| {
+            job.view().work().results.as_ref().map(|it| result(&it.last)).unwrap_or_default()
+        }),
+        found.overdue.panel_if_used(&overdue, |(), job| {
+            let overdue = Runs::look_up(replica, job).and_then(|runs| runs.overdue(now));
+            html! { @if let Some((due, why)) = overdue { (why) ", due " (text::between(due, now)) " ago" } }
+        }),
+        found.without_runner.panel_if_used(&without_runner, |(), job| {
+            Runs::look_up(replica, job).map(|it| it.schedule()).unwrap_or_default()
+        }),
+        found.unheld.panel_if_used(&unheld, |Reverse(count), group| part_of_group(*count, group)),
+        found.failing.panel_if_used(&failing, |Reverse(count), group| part_of_group(*count, group)),
         Part::new("changes card", latest(&changes, &found.jobs, chosen, now)).needing(Right::Watch),
-    ]
+    ];
+    let changed = found.changed.first.keys().map(|(_, (namespace, name))| LeaseKey::trusted(*namespace, *name));
+    Overview { parts, changed: changed.collect() }
+}
+
+fn without_leader(election: &LeaseRef<'_>, now: UnixMillis) -> Markup {
+    html! {
+        @if election.is_unelected() { "no candidate is taking over" }
+        @else if let Some(time) = election.to_lease().renew_time { "last renewal " (text::between(time, now)) " ago" }
+        @else { "never had a leader" }
+    }
 }
 
 fn part_of_group(count: u32, lease: &LeaseRef<'_>) -> Markup {

@@ -219,7 +219,7 @@ mod tests {
     /// Returns a run that was due after 10 s and ended after 20 s. The next one is due after 100 s.
     fn runs(is_done: bool) -> Runs {
         let list = vec![hold("a", 10_000, Some((20_000, EndReason::Released)))];
-        let mut holds = Holds { list, facts: vec![HoldFacts::default()], notes: Vec::new() };
+        let mut holds = Holds { list, facts: vec![HoldFacts::default()], ..Holds::default() };
         (holds.facts[0].due_time, holds.facts[0].is_done) = (Some(UnixMillis(10_000)), is_done);
         let published = json!({ "nextDue": "1970-01-01T00:01:40Z" });
         Runs { holds, view: None, is_held: false, done_until: is_done.then_some(UnixMillis(10_000)), published }

@@ -12,6 +12,8 @@ pub(crate) const MAX_HOLDS: usize = 50;
 const WIDTH: u64 = 10_000;
 const MIN_HOLD_WIDTH: u64 = 30;
 const MIN_NAMED_WIDTH: u64 = 300;
+/// The shortest gap that is drawn. Shorter ones come from the time that a page takes to render.
+const MIN_GAP_MS: u64 = 250;
 /// The width of a letter in a wide window.
 const LETTER_WIDTH: u64 = 64;
 /// The part of the axis in which a time has room, between the edge and the word "now".
@@ -74,6 +76,7 @@ pub(super) fn section(holds: &Holds, now: UnixMillis) -> Markup {
             svg.timeline role="img" aria-label="Timeline of the holders in the table below" {
                 rect.nobody y="18" width="100%" height="26" {}
                 g { @for at in (0..holds.list.len()).rev() { (bar(holds, at, scale)) } }
+                g { @for at in (0..holds.list.len()).rev() { (gap(holds, at, scale)) } }
                 g { @for at in (0..holds.list.len()).rev() { (end_mark(holds, at, scale)) } }
                 g.axis {
                     @for (at, label) in scale.ticks() {
@@ -87,7 +90,7 @@ pub(super) fn section(holds: &Holds, now: UnixMillis) -> Markup {
         }
         p.muted.span {
             "The timeline covers the last " (text::between(start, now)) ", since " (text::date(start))
-            ". Time without a holder, measured from each release or last renewal: "
+            ". Time without an active holder: "
             (text::span(holds.time_without_holder(now))) "."
         }
         (list(holds, now))
@@ -104,12 +107,27 @@ fn bar(holds: &Holds, at: usize, scale: Scale) -> Markup {
         svg x=(percent(from)) y="18" width=(percent(width)) height="26" {
             title { (name) ": " (holds.ending(at).0) }
             rect.hold width="100%" height="100%" {}
-            @if let Some(renewal) = holds.facts(at).renew_time {
-                @let silent_from = scale.place(renewal).saturating_sub(from) * WIDTH / width;
-                rect.silent x=(percent(silent_from)) width="100%" height="100%" {}
-            }
             line y2="100%" {}
             @if width >= MIN_NAMED_WIDTH { text x="6" y="17" { (shortened(&name, width)) } }
+        }
+    }
+}
+
+/// Returns the time in which a holder had stopped but still owned the lease, with its cause.
+fn gap(holds: &Holds, at: usize, scale: Scale) -> Markup {
+    let Some(end) = holds.list[at].end_time else { return html! {} };
+    let gap_ms = holds.gap_after(at, scale.now);
+    let stopped = UnixMillis(holds.next_grant(at, scale.now).0.saturating_sub(gap_ms));
+    if end.0.saturating_sub(stopped.0) < MIN_GAP_MS {
+        return html! {};
+    }
+    let width = scale.place(end).saturating_sub(scale.place(stopped)).max(MIN_HOLD_WIDTH);
+    let cause = holds.cause(at);
+    html! {
+        svg x=(percent(scale.place(end).saturating_sub(width))) y="18" width=(percent(width)) height="26" {
+            title { (cause) ": " (text::span(gap_ms)) " without an active holder" }
+            rect.silent width="100%" height="100%" {}
+            @if width >= LETTER_WIDTH * (cause.len() as u64 + 2) { text x="6" y="17" { (cause) } }
         }
     }
 }
@@ -140,7 +158,7 @@ fn end_mark(holds: &Holds, at: usize, scale: Scale) -> Markup {
 fn legend() -> Markup {
     html! {
         ul.legend aria-label="Legend" {
-            @for (class, meaning) in [("hold", "held"), ("silent", "after the last renewal"), ("nobody", "not held")] {
+            @for (class, meaning) in [("hold", "held"), ("silent", "held, but the holder had stopped"), ("nobody", "not held")] {
                 li { svg aria-hidden="true" { rect class=(class) width="100%" height="100%" {} } (meaning) }
             }
             @for (word, outline) in MARKS {
@@ -176,7 +194,11 @@ fn list(holds: &Holds, now: UnixMillis) -> Markup {
                 td {
                     @if holds.is_run(at) { (runs::result(holds, at)) " " }
                     (badge(word))
-                    @if !has_runs { " " span.muted { (why) } }
+                    @if !has_runs {
+                        @if holds.cause(at) != word { " " (badge(holds.cause(at))) }
+                        " " span.muted { (why) }
+                        @if let Some(explanation) = holds.explanation(at) { small.why { (explanation.known) " " (explanation.inferred) } }
+                    }
                     @if let Some(it) = holds.result(at).filter(|it| !has_runs || it.failed || !it.message.is_empty()) {
                         small { (result(it)) }
                     }

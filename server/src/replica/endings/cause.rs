@@ -60,8 +60,8 @@ fn reported_cause(reason: EndReason, ending: &v1::Ending, report: &v1::HolderRep
         Reported::Failed => Some(Cause::Failed),
         Reported::Unhealthy => Some(Cause::Unhealthy),
         Reported::Yielded => (ending.yield_request.is_some() || ending.incomplete).then_some(Cause::Yielded),
-        Reported::Released => Some(Cause::Released),
-        Reported::Unspecified => None,
+        // A script may release its token long after the expiry.
+        Reported::Released | Reported::Unspecified => None,
     }
 }
 
@@ -148,6 +148,8 @@ mod tests {
             (Reclaimed, Some(Reported::NoResponse), 40_000, known(Cause::NoQuorum)),
             (Reclaimed, Some(Reported::Replaced), 0, known(Cause::DuplicateHolder)),
             (Reclaimed, Some(Reported::Shutdown), 0, known(Cause::Reclaimed)),
+            (Expired, Some(Reported::Released), 0, known(Cause::Expired)),
+            (Released, Some(Reported::Released), 25_000, known(Cause::Released)),
             (Expired, Some(Reported::Replaced), 0, known(Cause::Expired)),
             (Released, Some(Reported::Yielded), 0, known(Cause::Released)),
             (Released, None, 7_499, known(Cause::Released)),

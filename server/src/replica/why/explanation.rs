@@ -178,6 +178,11 @@ impl Case<'_> {
 
     fn expired(&self) -> Finding {
         let after = self.last_renewal_ms().map(|at_ms| format!(" after {}", self.time(at_ms))).unwrap_or_default();
+        if self.ending.report.is_some() {
+            let known =
+                format!("{} did not renew{after}, so {} before it was released", self.who(), self.how_it_ended());
+            return Finding::new(known, &format!("renew the lease while the work runs, or {}", self.longer_lease()));
+        }
         let silence = if self.could_report() { "never reported back" } else { "no report from it is recorded" };
         let known = format!("{} stopped renewing{after} and {silence}, so {}", self.who(), self.how_it_ended());
         let advice = self.or_enable_reports("check whether its process is still running, and read its host's log");
@@ -220,13 +225,11 @@ impl Case<'_> {
     }
 
     fn released(&self) -> Finding {
-        let release = format!("{} released {} at {}", self.who(), self.lease(), self.end_time());
-        if let Some(report) = &self.ending.report {
-            return Finding::new(
-                format!("{release} of its own accord{}", words::aside(&report.message)),
-                self.if_unplanned(),
-            );
+        if self.ending.report.is_some() {
+            let release = format!("the lease {} was released explicitly at {}", self.lease(), self.end_time());
+            return Finding::new(format!("{release}, while {} still held it", self.who()), self.if_unplanned());
         }
+        let release = format!("{} released {} at {}", self.who(), self.lease(), self.end_time());
         let failure = self.hold.result.as_ref().filter(|result| result.failed);
         let result = failure.map(|result| format!(" with a failed result{}", words::aside(&result.message)));
         let known = format!("{release}{}, and no report says why", result.unwrap_or_default());
