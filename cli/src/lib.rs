@@ -154,6 +154,7 @@ async fn run(cli: Cli, inherited: Inherited) -> Result<(), Failed> {
     let flags = ForNewLeases::of(&command).filter(|_| warns);
     let comparing = flags.map(|flags| tokio::spawn(flags.compare(client.clone(), namespace.clone())));
     let done = dispatch(&client, printer, &namespace, command, inherited).await;
+    unanswered::suppress();
     if let Some(comparing) = comparing.filter(|_| done.is_ok()) {
         let _ = tokio::time::timeout(SETTLE_TIMEOUT, comparing).await;
     }

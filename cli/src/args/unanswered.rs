@@ -10,6 +10,14 @@ use crate::{
     base::{fail::by_message, note::note_with, text::short},
 };
 
+/// Set once the note was printed, or must not be printed any more.
+static IS_OVER: AtomicBool = AtomicBool::new(false);
+
+/// Suppresses the note for the background releases of a command that has ended, which are not retried for long.
+pub(crate) fn suppress() {
+    IS_OVER.store(true, Ordering::Relaxed);
+}
+
 /// Returns the function that prints the note, once in a run. It is `None` with `--quiet`, and for commands that report
 /// their progress themselves.
 pub(crate) fn notice(command: &Command) -> Option<impl Fn(&Silence) + Send + Sync + use<>> {
@@ -25,9 +33,8 @@ pub(crate) fn notice(command: &Command) -> Option<impl Fn(&Silence) + Send + Syn
         Command::Shards(_) | Command::Cron(_) | Command::Elect(_) | Command::Heartbeat(_) => true,
         _ => false,
     };
-    let noted = AtomicBool::new(false);
     (!quiet).then_some(move |silence: &Silence| {
-        if !noted.swap(true, Ordering::Relaxed) {
+        if !IS_OVER.swap(true, Ordering::Relaxed) {
             note_with(&text(silence, for_ever), &by_message(&silence.tried));
         }
     })
