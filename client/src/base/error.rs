@@ -462,7 +462,8 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "no majority: no reachable replica has a Raft leader. Details: \
-             acquire default/job at 127.0.0.1:7400: no raft leader (before that: 127.0.0.1:7410: cannot connect: refused); \
+             acquire default/job at 127.0.0.1:7400: no raft leader \
+             (before that: 127.0.0.1:7410: cannot connect: refused); \
              nothing was changed, so it is safe to try again"
         );
         assert_eq!(error.reason(), Some("NO_RAFT_LEADER"));
@@ -472,7 +473,7 @@ mod tests {
 
     #[test]
     fn summary_covers_all_attempts() {
-        let mut failure = Failure::new("get".into(), "a:1".into(), Code::Unavailable, "cannot connect: refused".into());
+        let mut failure = Failure::from_status("get".into(), "a:1".into(), &Status::unavailable("cannot connect"));
         failure.unsent = true;
         assert_eq!(failure.summary(), Some("cannot connect to the cluster"));
         failure.earlier.push(("b:1".into(), "no answer within 3s".into()));
