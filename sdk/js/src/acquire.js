@@ -44,6 +44,7 @@ export function planOf(options) {
 export async function acquire(target, { terms, body, onQueued, onQueuedBehind, claimFirst }) {
   target.claimFirst = claimFirst;
   target.onQueuedBehind = onQueuedBehind;
+  if (body.reclaim) target.keeper.noteReclaim(target.path, body.holder);
   if (target.wait) body = { ...body, waitFor: seconds(MAX_WAIT_MS) };
   const deadline = target.wait ? Infinity : target.transport.deadline();
   let hold = await request(target, { ...body, requestId: numberedId() }, terms, onQueued);

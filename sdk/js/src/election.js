@@ -105,11 +105,13 @@ export class Election {
     const { signal, unlink } = link(outer, lease.signal, lease.yieldSignal);
     const endCallback = beginCallback(lease);
     let mustExpire = false;
+    let hasReturned = false;
     try {
       signal.throwIfAborted();
       mustExpire = !this.#releaseOnError;
       const result = await work(checkedBy(signal, () => lease.remainingMs()), lease);
       mustExpire = false;
+      hasReturned = true;
       Lease.noteSuccess(lease);
       checkWanted(lease);
       return result;
@@ -119,6 +121,7 @@ export class Election {
       noteException(lease, error, signal);
       throw error;
     } finally {
+      Lease.holdOf(lease).reporter.noteWork(hasReturned, outer);
       const ending = mustExpire ? Lease.leaveToExpire(lease) : resign(lease);
       endCallback();
       await ending;

@@ -90,7 +90,10 @@ export class ShardGroup {
       const [shard] = this.#ready;
       // A hold that has run out ends when the clock is read, which withdraws it.
       if (!shard) await once(this.#events, 'change', { signal }).catch(() => {});
-      else if (shard.lease.remainingMs() > 0 && this.#ready.delete(shard)) yield shard.lease;
+      else if (shard.lease.remainingMs() > 0 && this.#ready.delete(shard)) {
+        shard.hold.reporter.isReceived = true;
+        yield shard.lease;
+      }
     }
     if (![LEFT, KEPT].includes(stopped.reason)) throw stopped.reason;
   }
@@ -107,6 +110,7 @@ export class ShardGroup {
     try {
       await this.#left;
     } finally {
+      for (const { hold } of this.#unreleased.values()) hold.reporter.isShuttingDown = true;
       if (keep) for (const { hold } of this.#unreleased.values()) hold.end(KEPT);
       await releaseAll(keep ? [] : this.#unreleased.values()).finally(this.#onClosed);
     }
@@ -130,7 +134,7 @@ export class ShardGroup {
     } finally {
       if (signal.reason !== KEPT) {
         const { drain = DEFAULT_DRAIN } = this.#plan.body;
-        for (const { hold } of this.#unreleased.values()) hold.askToYield(now(), drain);
+        for (const { hold } of this.#unreleased.values()) hold.askToYield(now(), drain, false);
         await releaseAll(this.#ready);
       }
     }
@@ -185,6 +189,7 @@ export class ShardGroup {
     };
     const lease = new Lease({ ...this.#target, holder: this.#plan.body.holder, inTurn }, hold);
     const shard = { number, hold, lease };
+    hold.reporter.isReceived = false;
     // The cluster grants a shard only when its last hold is over.
     const earlier = this.#unreleased.get(number);
     if (earlier?.lease.remainingMs()) earlier.hold.end('REVOKED');

@@ -110,10 +110,13 @@ export class Heartbeat {
       while (!signal.aborted) {
         const lease = await this.#acquire(() => acquire(!isFenced), retryDelayMs, signal);
         if (!lease) break;
+        // Before the new grant, this release would have shown the node as having left.
+        if (this.#lease?.signal.reason.reason === 'NOT_RENEWED') Lease.sendReport(this.#lease);
         this.#lease = lease;
         this.#set({ state: 'beating', token: lease.token });
         if (!signal.aborted && !lease.signal.aborted) await unlessAborted(lease.lost, signal).catch(() => {});
         if (signal.aborted) {
+          Lease.holdOf(lease).reporter.isShuttingDown = true;
           if (this.#keepsLease) Lease.holdOf(lease).end('KEPT');
           else await lease.release();
           break;

@@ -1,5 +1,6 @@
 import { now } from './clock.js';
 import { LeaseLostError } from './errors.js';
+import { Reporter } from './report.js';
 import { millis } from './wire.js';
 
 /** The time for which a grant from the queue lasts without a renewal. */
@@ -30,6 +31,7 @@ export function unclaimedHold(token, terms, validFor, sent, at) {
   if (!(left >= whole / 2 + terms.stopBefore && left <= whole && validFor <= terms.duration)) return undefined;
   const hold = new Hold(token, terms, sent, validFor);
   hold.due = at + Math.min(CLAIM_DELAY_MS, terms.renewEvery / 4);
+  hold.reporter.due = hold.due;
   return hold;
 }
 
@@ -51,6 +53,7 @@ export class Hold {
   hasWorkEnded = false;
   /** True if no release may be sent, because the work has outlasted the `close` of its client. */
   mustExpire = false;
+  reporter = new Reporter();
 
   constructor(token, terms, sent, duration) {
     this.token = token;
@@ -58,6 +61,7 @@ export class Hold {
     this.deadline = sent + safeDuration(duration);
     /** The time of the next renewal, or Infinity while one is unanswered. */
     this.due = sent + terms.renewEvery;
+    this.reporter.due = this.due;
   }
 
   /** True if the hold has ended, and the program has not caused that. */
@@ -68,13 +72,18 @@ export class Hold {
   /** Returns the time for which the holder may go on, and ends the hold if there is none. */
   remaining(at) {
     const left = this.deadline - this.terms.stopBefore - at;
-    if (!(left > 0)) this.end('NOT_RENEWED', this.failure);
+    if (!(left > 0) && !this.signal.aborted) {
+      this.reporter.noteMissed(at + left, at);
+      this.end('NOT_RENEWED', this.failure);
+    }
     return this.signal.aborted ? 0 : left;
   }
 
   renewed(at, sent, duration) {
     if (this.remaining(at) > 0) this.deadline = Math.max(this.deadline, sent + safeDuration(duration));
     this.failure = undefined;
+    this.reporter.due = sent + this.terms.renewEvery;
+    this.reporter.lastReason = '';
   }
 
   end(reason, cause) {
@@ -82,8 +91,9 @@ export class Hold {
   }
 
   /** Takes the `yieldIn` of the answer to a message, which is missing unless the hold yields. */
-  askToYield(sent, yieldIn) {
+  askToYield(sent, yieldIn, isFromCluster = true) {
     if (!yieldIn) return;
+    this.reporter.wasAsked ||= isFromCluster;
     this.yieldAt = Math.min(this.yieldAt ?? Infinity, sent + millis(yieldIn));
     if (!this.yieldSignal.aborted) this.#yielded.abort(new LeaseLostError('YIELDED'));
   }

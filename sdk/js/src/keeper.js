@@ -73,9 +73,17 @@ export class Keeper {
   /** Ends the holds that still last, and returns their leases. */
   endAll() {
     const holds = [...this.#leases.keys()].filter((hold) => hold.remaining(now()) > 0);
+    for (const hold of holds) hold.reporter.isShuttingDown = true;
     holds.forEach((hold) => hold.end('RELEASED'));
     this.#wakeBy(now());
     return holds.map((hold) => this.#leases.get(hold));
+  }
+
+  /** Keeps the holds that this client is about to reclaim from reporting that another process replaced them. */
+  noteReclaim(path, holder) {
+    for (const [{ reporter }, lease] of this.#leases) {
+      if (reporter.path === path && lease.holder === holder) reporter.isSelfReclaimed = true;
+    }
   }
 
   #wakeBy(at) {
@@ -111,11 +119,16 @@ export class Keeper {
   }
 
   #renew(batch) {
-    for (const hold of batch) hold.due = Infinity;
+    const begun = now();
+    for (const hold of batch) {
+      hold.due = Infinity;
+      hold.reporter.sent ??= begun;
+    }
     const call = renewCall(batch.map(({ token }) => ({ token })));
     const apply = ({ sent, results }) => {
       for (const [index, hold] of batch.entries()) {
         hold.apply(results[index], sent);
+        hold.reporter.sent = undefined;
         hold.due = sent + hold.terms.renewEvery;
         this.#wakeBy(Math.min(hold.due, sent + MAX_SLEEP_MS));
       }

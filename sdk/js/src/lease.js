@@ -3,6 +3,7 @@ import { now } from './clock.js';
 import { misuse, ofNewCall, rejectionOf, TenureError } from './errors.js';
 import { renewCall } from './keeper.js';
 import { ABORTABLE, checkOptions, dueTimeOf, RELEASE } from './options.js';
+import { reporters } from './report.js';
 import { checkResult, report, results, SUCCESS } from './result.js';
 import { checkedBy, delayed, link, unlessAborted } from './signals.js';
 import { first } from './transport.js';
@@ -72,6 +73,9 @@ export class Lease {
       else hold.yieldSignal.addEventListener('abort', () => resolve());
     });
     this.lost = once(hold.signal, 'abort').then(() => hold.signal.reason);
+    hold.reporter.path = path;
+    reporters.set(this, hold.reporter);
+    hold.signal.addEventListener('abort', () => hold.signal.reason.reason === 'RECLAIMED' && Lease.sendReport(this));
     Object.freeze(this);
   }
 
@@ -218,13 +222,21 @@ export class Lease {
     lease.#abandoned.add(lease.token, release);
   }
 
+  /** Releases a token that the cluster has ended, only to deliver its report. */
+  static sendReport(lease) {
+    const call = lease.#releaseCall();
+    if (call.report) lease.#track(lease.#transport.tryOnce(call));
+  }
+
   #end() {
     this.#hold.hasWorkEnded = true;
     if (this.remainingMs() > 0) this.#hold.end('RELEASED');
   }
 
   #releaseCall(signal) {
-    return { path: () => `${this.#path}/release`, body: { token: this.token }, signal, isRelease: true };
+    const loss = this.#hold.isLost ? (this.#hold.signal.reason.reason ?? '') : undefined;
+    const report = this.#hold.reporter.header(loss, Boolean(results.get(this)?.failed));
+    return { path: () => `${this.#path}/release`, body: { token: this.token }, signal, isRelease: true, report };
   }
 
   /** Sends a release, and warns if only its response shows that the lease was lost. */

@@ -1,6 +1,7 @@
 // Runs a job once for each due time.
 import { beginCallback } from './callbacks.js';
 import { Lease, resign } from './lease.js';
+import { reporterOf } from './report.js';
 import { noteException } from './result.js';
 import { checkedBy, link } from './signals.js';
 import { throwIfLost } from './work.js';
@@ -17,6 +18,7 @@ export async function completeFirst(run, signal) {
   try {
     await Lease.completeWithoutResult(run, signal);
   } catch (error) {
+    reporterOf(run).isReceived = false;
     await resign(run);
     throw error;
   }
@@ -48,6 +50,7 @@ export async function perform(run, work, { signal: outer, atMostOnce, releaseOnE
     if (atMostOnce && !hasReturned) await Lease.sendNextDue(run);
     throw error;
   } finally {
+    reporterOf(run).noteWork(hasReturned, outer);
     // After a failure, the end of the hold aborts the signal, for parts of the work that still run.
     const ending = releaseOnError === false && !hasReturned ? Lease.leaveToExpire(run) : resign(run);
     endCallback();

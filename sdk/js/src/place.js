@@ -41,6 +41,7 @@ export class Place {
    */
   constructor(target, body) {
     this.#target = target;
+    if (body.reclaim) target.keeper.noteReclaim(target.path, body.holder);
     this.#body = { ...body, requestId: randomUUID() };
   }
 

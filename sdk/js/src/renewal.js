@@ -82,7 +82,10 @@ export class Renewal {
 
   /** @param {unknown} failure */
   #noteFailure(failure) {
-    for (const hold of this.#holds) hold.failure = failure;
+    for (const hold of this.#holds) {
+      hold.failure = failure;
+      hold.reporter.lastReason = Object(failure).reason || hold.reporter.lastReason;
+    }
   }
 
   /**

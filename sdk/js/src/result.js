@@ -1,5 +1,6 @@
 // Tells the cluster how the work of a hold went.
 import { misuse, TOO_OLD } from './errors.js';
+import { reporterOf } from './report.js';
 
 /** @typedef {import('../index.d.ts').HoldResult} HoldResult */
 
@@ -40,7 +41,9 @@ export function noteException(lease, thrown, signal) {
   const wasStopped = (signal.aborted || error.name === 'AbortError') && !isTimeout;
   if (wasStopped || results.get(lease)?.failed) return;
   const type = error instanceof DOMException ? error.name : error.constructor?.name;
-  lease.setResult({ failed: true, message: isTimeout ? 'TimeoutError' : String(type) });
+  const message = isTimeout ? 'TimeoutError' : String(type);
+  lease.setResult({ failed: true, message });
+  reporterOf(lease).failure = message;
 }
 
 /**

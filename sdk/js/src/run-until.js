@@ -41,6 +41,7 @@ export async function runUntil(parts, signal, work, options) {
       const lease = await campaign(parts, shutdown.signal, health);
       if (!lease) return;
       if (shutdown.signal.aborted || !health.hasPassed || lease.signal.aborted || lease.yieldSignal.aborted) {
+        Lease.holdOf(lease).reporter.isReceived = false;
         await resign(lease);
         continue;
       }

@@ -1,5 +1,6 @@
 // Acquires several leases or none.
 import { misuse } from './errors.js';
+import { reporterOf } from './report.js';
 import { link, unlessAborted } from './signals.js';
 
 /** The time for which a call that fails waits for its releases. They go on afterwards. */
@@ -61,7 +62,10 @@ async function round(requests, outer) {
     return { held };
   } catch (error) {
     const isBroken = broken.signal.aborted && error === broken.signal.reason;
-    for (const lease of held.values()) releases.push(lease.release());
+    for (const lease of held.values()) {
+      reporterOf(lease).isReceived = false;
+      releases.push(lease.release());
+    }
     await unlessAborted(Promise.allSettled(releases), AbortSignal.timeout(RELEASES_TIMEOUT_MS)).catch(() => {});
     if (isBroken) return { broken: error };
     throw error;

@@ -3,6 +3,7 @@ import { beginCallback } from './callbacks.js';
 import { MAX_SLEEP_MS, now } from './clock.js';
 import { LeaseLostError } from './errors.js';
 import { Lease, resign } from './lease.js';
+import { STOP_CAUSES } from './report.js';
 import { checkedBy } from './signals.js';
 import { TermPolicy } from './term-policy.js';
 import { described, quoted, warn } from './warnings.js';
@@ -153,6 +154,8 @@ export class Supervisor {
       }
       Lease.leaveToExpire(lease);
     } else {
+      hold.reporter.stopCause = STOP_CAUSES[this.#policy.reason];
+      hold.reporter.noteWork(true);
       Lease.noteSuccess(lease);
       resigning = resign(lease);
     }

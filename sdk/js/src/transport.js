@@ -8,6 +8,7 @@ import { Order } from './order.js';
 import { ATTEMPT_TIMEOUT_MS, Latency, Pace, releaseHedges, SHORT_TIMEOUT_MS } from './pacing.js';
 import { Pool } from './pool.js';
 import { sleep, unlessAborted } from './signals.js';
+import { Turns } from './turns.js';
 import { Outage, warn } from './warnings.js';
 import { seconds } from './wire.js';
 
@@ -49,6 +50,7 @@ const misconfigured = new WeakMap();
  * @property {number} [deadline] The time at which the call is given up, in place of the timeout of the client.
  * @property {boolean} [overwrites] True forbids a retry after a silence, because a late copy could undo a later write.
  * @property {boolean} [isRelease] True allows hedges behind one address.
+ * @property {string} [report] The value of the Tenure-Report header.
  * @property {() => void} [onFailure] Is told of each failed attempt.
  * @property {boolean} [inDoubt] The transport sets this once a failed attempt may have taken effect.
  */
@@ -74,6 +76,7 @@ export class Transport {
   #config;
   #discovery;
   #openHedges = 0;
+  #reports = new Turns();
   #outage = new Outage();
   #preparation;
 
@@ -110,6 +113,13 @@ export class Transport {
 
   release(path, body) {
     return first(this.run({ path: () => path, body, isRelease: true }));
+  }
+
+  /** Makes one attempt to deliver a report. Its failure is not logged, and has no effect on other calls. */
+  async tryOnce(call) {
+    const timeoutMs = Math.min(ATTEMPT_TIMEOUT_MS, this.#config.timeoutMs);
+    const send = () => first(this.attempt(call, timeoutMs, { endpoint: this.order.current, isDetached: true }));
+    await this.#reports.take(send).catch(() => {});
   }
 
   /** Yields the messages of a call, and repeats it until it is refused or has had no answer for the timeout. */
@@ -328,6 +338,7 @@ export class Transport {
   #send(route, call, timeoutMs, token) {
     const headers = { 'Content-Type': 'application/json', 'Tenure-Timeout': seconds(timeoutMs) };
     headers['User-Agent'] = USER_AGENT;
+    if (call.report) headers['Tenure-Report'] = call.report;
     if (token) headers.Authorization = `Bearer ${token}`;
     const { endpoint, isFresh } = route;
     route.connection = isFresh ? endpoint.newConnection() : this.pool.take(endpoint, call.mayTakeReserved);
