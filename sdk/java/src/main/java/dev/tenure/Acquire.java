@@ -64,6 +64,9 @@ record Acquire(
     Optional<Lease> run(
             long wait, CompletableFuture<Void> abandoned, Consumer<CompletableFuture<Void>> onRelease,
             WaitListener listener) throws InterruptedException {
+        if (reclaim) {
+            client.keeper.noteReclaim(this);
+        }
         long begun = Clock.now();
         for (boolean first = true; ; first = false) {
             // Further ids are free-form, so that later requests of this process cannot overtake them.
@@ -199,6 +202,7 @@ record Acquire(
         if (!claimFirst && terms.mayActBeforeClaim(lasts, validFor, Clock.now() - call.attemptSent)) {
             var hold = new Hold(token, terms, call.attemptSent, validFor);
             hold.due = Clock.now() + terms.claimDelay();
+            hold.report.due = hold.due;
             return hold;
         }
         var renewed = new Json(null);

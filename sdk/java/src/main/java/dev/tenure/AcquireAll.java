@@ -79,6 +79,7 @@ final class AcquireAll {
 
     /** Waits for the releases for a short time. They go on afterwards, and the closing of their client waits. */
     private void giveUp() {
+        held.values().forEach(lease -> lease.hold.report.isReceived = false);
         held.values().forEach(lease -> releases.add(lease.releaseInBackground()));
         try {
             CompletableFuture.allOf(releases.toArray(CompletableFuture<?>[]::new))

@@ -121,7 +121,7 @@ final class Attempt implements AutoCloseable {
         try {
             checkWanted();
             if (connection == null) {
-                send(call.transport.request(endpoint.url, path, call.body, timeout));
+                send(call.transport.request(endpoint.url, path, call.body, timeout, call.report));
             }
             boolean isStream = call.maxSilence > 0 && httpStatus == 200;
             String text = connection.read(isStream);

@@ -45,6 +45,8 @@ final class Call implements AutoCloseable {
     boolean overwrites;
     /** A flag that allows hedges behind one address. */
     boolean isRelease;
+    /** The value of the Tenure-Report header, unless it is empty. */
+    String report = "";
     /** A flag that is set once an attempt without a result may have taken effect. */
     boolean inDoubt;
     /** The time before the newest attempt was sent. */

@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 
 /**
@@ -34,6 +35,7 @@ public final class Client implements AutoCloseable {
     private final Set<Call> acquires = new HashSet<>();
     /** The groups that are not closed. */
     private final Set<ShardGroup> groups = new HashSet<>();
+    private final Semaphore openReports = new Semaphore(Report.MAX_OPEN);
     private volatile boolean closed;
 
     Client(Transport transport, String namespace) {
@@ -268,6 +270,30 @@ public final class Client implements AutoCloseable {
                 end(release);
             }
         }, Transport.THREADS);
+    }
+
+    /** Makes one silent attempt to deliver a report, unless the client is closed or too many are in progress. */
+    synchronized void tryInBackground(Call report) {
+        if (closed || !openReports.tryAcquire()) {
+            return;
+        }
+        Runnable finish = () -> {
+            openReports.release();
+            end(report);
+        };
+        Runnable send = () -> {
+            try (var attempt = new Attempt(report, transport.current(), Attempt.Role.PROBE)) {
+                attempt.next(Math.min(Lease.RELEASE_GRACE, transport.timeout));
+            } catch (TenureException | InterruptedException failure) {
+                // The cluster explains the end of the hold without the report.
+            } finally {
+                finish.run();
+            }
+        };
+        acquires.add(report);
+        if (!Threads.tryStart(send)) {
+            finish.run();
+        }
     }
 
     synchronized void end(Call call) {

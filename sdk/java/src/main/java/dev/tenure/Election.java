@@ -178,6 +178,7 @@ public final class Election {
             try {
                 candidacy.track(lease);
             } catch (OutOfMemoryError full) {
+                lease.hold.report.isReceived = false;
                 lease.close();
                 throw full;
             }

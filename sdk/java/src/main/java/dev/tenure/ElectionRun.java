@@ -175,6 +175,7 @@ final class ElectionRun {
                     + ": " + full);
         } finally {
             if (!hasStarted) {
+                lease.hold.report.isReceived = false;
                 lease.close();
             }
         }

@@ -58,6 +58,8 @@ public final class Heartbeat implements AutoCloseable {
     private CompletableFuture<Void> withdrawn = CompletableFuture.completedFuture(null);
     /** Set if another process has taken over the name, which this one must not take back. */
     private boolean isFenced;
+    /** The previous lease if it was given up for lack of a renewal, or else null. */
+    private Lease unreported;
     /** Completing it ends the acquire in progress. */
     private volatile CompletableFuture<Void> withdrawal = new CompletableFuture<>();
 
@@ -180,16 +182,23 @@ public final class Heartbeat implements AutoCloseable {
         Hold hold = lease.hold;
         try {
             publish(new Status(State.BEATING, OptionalLong.of(lease.token()), "", "", Optional.empty()), lease);
+            // Before the new grant, this release would have shown the node as having left.
+            if (unreported != null) {
+                unreported.sendReport();
+                unreported = null;
+            }
             hold.ended.thenRun(() -> LockSupport.unpark(thread));
             while (!isStopRequested && hold.remaining(Clock.now()) > 0) {
                 Waits.pause(MAX_WAIT);
             }
             if (hold.isLost()) {
                 isFenced = hold.ended.join().equals("RECLAIMED");
+                unreported = hold.ended.join().equals(Hold.NOT_RENEWED) ? lease : null;
                 publish(status(), null);
             } else if (keepsLease) {
                 hold.ended.complete(ShardSet.KEPT);
             } else if (!hold.ended.isDone()) {
+                hold.report.isShuttingDown = true;
                 lease.release();
             }
         } catch (TenureException failure) {

@@ -60,6 +60,7 @@ final class Hold {
     final CompletableFuture<String> ended = new CompletableFuture<>();
     /** A future that completes when the holder is asked to yield. The same rule holds for it. */
     final CompletableFuture<Void> yielded = new CompletableFuture<>();
+    final Report report = new Report();
     /** The time of the next renewal. The monitor of the keeper guards it. */
     long due;
     /** The error of the last renewal, or null. */
@@ -75,6 +76,7 @@ final class Hold {
         this.terms = terms;
         deadline = sent + safeDuration(duration);
         due = sent + terms.nextInterval();
+        report.due = due;
     }
 
     /** Returns the part of a duration that a holder may count on, although clocks run at different rates. */
@@ -86,6 +88,9 @@ final class Hold {
     synchronized long remaining(long at) {
         long left = deadline - terms.stopBefore - at;
         if (left <= 0) {
+            if (!ended.isDone()) {
+                report.noticed = at;
+            }
             ended.complete(NOT_RENEWED);
         }
         return ended.isDone() ? 0 : left;
@@ -95,6 +100,8 @@ final class Hold {
         if (remaining(at) > 0) {
             deadline = Math.max(deadline, sent + safeDuration(duration));
             failure = null;
+            report.due = sent + terms.renewEvery;
+            report.lastReason = null;
         }
     }
 
@@ -141,6 +148,7 @@ final class Hold {
     /** Reads from the lease of a grant, or from the result of a renewal, whether the hold yields. */
     void askToYield(Json answer, long sent) {
         if (answer.has("yieldIn")) {
+            report.wasAsked = true;
             askToYield(sent + answer.duration("yieldIn").toNanos());
         }
     }

@@ -24,8 +24,10 @@ final class Interrupter implements AutoCloseable {
             lease.hold.yielded.thenRun(interrupter::deliver);
             lease.check();
             lease.perform(work);
+            lease.hold.report.hasFinished = true;
         } catch (InterruptedException interrupted) {
             lease.checkWanted();
+            lease.hold.report.isShuttingDown = true;
             throw interrupted;
         } catch (Exception | Error failure) {
             lease.noteException(failure);
@@ -34,6 +36,10 @@ final class Interrupter implements AutoCloseable {
             }
             throw failure;
         } finally {
+            // The interrupter has cleared its own interrupt by now.
+            if (Thread.currentThread().isInterrupted()) {
+                lease.hold.report.isShuttingDown = true;
+            }
             running.end();
         }
     }

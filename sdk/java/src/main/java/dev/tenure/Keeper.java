@@ -16,7 +16,8 @@ final class Keeper {
     /** The classes that a renewal or a loss may be the first to need. Loading one can take a descriptor. */
     static final List<Class<?>> PRELOADED = List.of(
             Renewal.class, Renewal.Lane.class, Home.class, LeaseLostException.class, TenureException.class, Kind.class,
-            Mismatch.class, Notice.CheckedFuture.class, Notice.SharedFuture.class, Waits.class, Log.class);
+            Mismatch.class, Notice.CheckedFuture.class, Notice.SharedFuture.class, Waits.class, Log.class,
+            Report.Missed.class, TermPolicy.Reason.class);
 
     private final Transport transport;
     /** The leases that last, or whose end is not signalled yet. The thread runs while there are any. */
@@ -79,6 +80,12 @@ final class Keeper {
                         && !lease.remaining().isZero());
     }
 
+    /** Keeps the leases that a request is about to reclaim from reporting that another process replaced them. */
+    synchronized void noteReclaim(Acquire request) {
+        leases.stream().filter(lease -> lease.isReclaimedBy(request))
+                .forEach(lease -> lease.hold.report.isSelfReclaimed = true);
+    }
+
     synchronized void wakeBy(long at) {
         if (at < wakeAt) {
             notifyAll();
@@ -129,7 +136,10 @@ final class Keeper {
             mustRestart = false;
         }
         for (List<Hold> batch : batches(holds, at)) {
-            batch.forEach(hold -> hold.due = Hold.UNANSWERED);
+            for (Hold hold : batch) {
+                hold.due = Hold.UNANSWERED;
+                hold.report.sent = Math.min(hold.report.sent, at);
+            }
             renewals.add(new Renewal(this, transport, batch, at));
         }
         renewals.removeIf(renewal -> !renewal.advance(at));
@@ -145,6 +155,11 @@ final class Keeper {
             wakeBy(hold.due);
         }
         var each = results.iterator();
-        batch.forEach(hold -> hold.apply(each.next(), sent));
+        for (Hold hold : batch) {
+            hold.apply(each.next(), sent);
+            if (!hold.ended.isDone()) {
+                hold.report.sent = Report.NEVER;
+            }
+        }
     }
 }

@@ -67,6 +67,25 @@ public final class Lease implements AutoCloseable {
         lossNotice = new Notice<>(hold.ended, this::loss, this::remaining);
         yieldNotice = new Notice<>(hold.yielded, () -> null, () -> {});
         hold.ended.thenRun(() -> Optional.ofNullable(publication).ifPresent(Call::close));
+        hold.ended.thenAccept(reason -> {
+            if (Report.RECLAIMED.equals(reason)) {
+                sendReport();
+            }
+        });
+    }
+
+    boolean isReclaimedBy(Acquire other) {
+        return name.equals(other.name()) && holder.equals(other.holder())
+                && request.namespace().equals(other.namespace());
+    }
+
+    /** Releases a token that the cluster has ended, only to deliver its report. */
+    void sendReport() {
+        var call = new Call(client.transport, () -> request.path() + "/release", Map.of("token", hold.token));
+        call.report = hold.report.header(hold, result, client.isClosed());
+        if (!call.report.isEmpty()) {
+            client.tryInBackground(call);
+        }
     }
 
     private LeaseLostException loss() {
@@ -270,6 +289,7 @@ public final class Lease implements AutoCloseable {
                 || thrown.getCause() instanceof InterruptedException || Thread.currentThread().isInterrupted();
         if (!isCancelled && !hold.yielded.isDone() && !remaining().isZero() && (result == null || !result.failed())) {
             result = HoldResult.failure(0, thrown.getClass().getName());
+            hold.report.failure = thrown.getClass();
         }
     }
 
@@ -543,6 +563,7 @@ public final class Lease implements AutoCloseable {
         }
         Call call = report("/release", body, result);
         call.isRelease = true;
+        call.report = hold.report.header(hold, result, client.isClosed());
         releasesPrepared.incrementAndGet();
         call.onResponse = response -> noteReleaseResponse(response, !call.inDoubt && releasesPrepared.get() == 1);
         call.timeout = Math.min(timeout, call.timeout);

@@ -40,6 +40,7 @@ record Once(Acquire request, boolean atMostOnce) {
             }
             return Optional.of(run);
         } catch (RuntimeException | InterruptedException failure) {
+            run.hold.report.isReceived = false;
             run.releaseInBackground();
             throw failure;
         }

@@ -32,6 +32,9 @@ final class Place {
     Place(Acquire request, int count) {
         this.request = request;
         credentials = new CredentialGrace(request.client().transport.warnings);
+        if (request.reclaim()) {
+            request.client().keeper.noteReclaim(request);
+        }
         body = request.body(id);
         body.put("shards", count);
     }

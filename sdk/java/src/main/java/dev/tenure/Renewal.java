@@ -94,6 +94,9 @@ final class Renewal {
     }
 
     private void noteFailure(Exception failure) {
+        if (failure instanceof TenureException error && !error.reason().isEmpty()) {
+            holds.forEach(hold -> hold.report.lastReason = error.reason());
+        }
         holds.forEach(hold -> hold.failure = failure);
     }
 

@@ -129,6 +129,7 @@ public final class ShardGroup implements AutoCloseable {
         if (keep) {
             shards.unreleased().forEach(shard -> shard.hold.ended.complete(ShardSet.KEPT));
         } else {
+            shards.unreleased().forEach(shard -> shard.hold.report.isShuttingDown = true);
             finish(ShardSet.releaseAll(shards.unreleased()));
         }
         client.forget(this);
@@ -240,6 +241,7 @@ public final class ShardGroup implements AutoCloseable {
             long duration = renewed.duration("duration").toNanos();
             var hold = new Hold(offer.token(), request.terms(), renewal.attemptSent, duration);
             hold.askToYield(renewed, renewal.attemptSent);
+            hold.report.isReceived = false;
             var shard = new Lease(request, OptionalInt.of(offer.number()), hold, shards);
             // A shard that was never claimed is not a loss.
             shard.isLossLogged = duration == 0;

@@ -76,7 +76,10 @@ final class ShardSet {
         long begun = Clock.now();
         while (true) {
             Lease shard = poll(begun, wait);
-            if (shard == null || !shard.remaining().isZero() && !shard.hold.yielded.isDone()) {
+            if (shard == null) {
+                return null;
+            } else if (!shard.remaining().isZero() && !shard.hold.yielded.isDone()) {
+                shard.hold.report.isReceived = true;
                 return shard;
             }
             shard.releaseInTurn();

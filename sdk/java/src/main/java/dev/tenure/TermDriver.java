@@ -185,6 +185,8 @@ final class TermDriver {
     }
 
     private void endTerm() {
+        lease.hold.report.stopReason = policy.reason();
+        lease.hold.report.hasFinished = hasReturned;
         if (policy.then() == Then.STILL_RUNNING) {
             running.giveUp();
         } else if (!policy.releases()) {

@@ -19,7 +19,7 @@ final class TermPolicy {
     enum Then { CAMPAIGN, RETURN, FAIL, STILL_RUNNING }
 
     /** Why the work was cancelled. If there are several reasons, the last constant wins. */
-    private enum Reason { NONE, YIELD, UNHEALTHY, SHUTDOWN, LOST }
+    enum Reason { NONE, YIELD, UNHEALTHY, SHUTDOWN, LOST }
 
     static final long NEVER = Long.MAX_VALUE;
     static final long MAX_ABORT_TIME = Clock.SECOND;
@@ -61,6 +61,10 @@ final class TermPolicy {
 
     boolean releases() {
         return releases;
+    }
+
+    Reason reason() {
+        return reason;
     }
 
     Then then() {

@@ -115,12 +115,15 @@ final class Transport {
     }
 
     /** Returns the bytes of a POST, or of a GET if the body is null. */
-    byte[] request(Url url, String path, Object body, long timeout) {
+    byte[] request(Url url, String path, Object body, long timeout, String report) {
         String content = body == null ? "" : Json.write(body);
         var request = new StringBuilder(body == null ? "GET " : "POST ").append(url.path()).append(path)
                 .append(" HTTP/1.1\r\nHost: ").append(url.authority())
                 .append("\r\nUser-Agent: ").append(USER_AGENT)
                 .append("\r\nTenure-Timeout: ").append(Json.seconds(timeout));
+        if (!report.isEmpty()) {
+            request.append("\r\nTenure-Report: ").append(report);
+        }
         if (token != null) {
             request.append("\r\nAuthorization: Bearer ").append(bearerToken());
         } else if (url.basic() != null && (files == null || !files.hasCertificate())) {

@@ -22,7 +22,7 @@ final class ParallelTests {
         return Stream
                 .of(HeapTests.class, RunUntilTests.class, HealthCheckTests.class, ElectorTests.class,
                         CloseTests.class, LossLogTests.class, HeartbeatTests.class, CredentialTests.class,
-                        TestServerTests.class, ReadmeTests.class, TermPolicyTests.class)
+                        TestServerTests.class, ReadmeTests.class, TermPolicyTests.class, ReportTests.class)
                 .flatMap(type -> Stream.of(type.getDeclaredMethods()).sorted(Comparator.comparing(Method::getName)))
                 .filter(method -> Modifier.isPublic(method.getModifiers()) && selected.test(method.getName()))
                 .toList();

@@ -106,7 +106,7 @@ final class RecoveryTests {
     public static void theUserAgentHasTheVersionOfThePackage() throws Exception {
         String version = Files.readString(Path.of(System.getProperty("sdk.dir"), "pom.xml")).split("</?version>")[1];
         Transport transport = mocked(path -> List.of()).transport;
-        var request = new String(transport.request(transport.current().url, "/", null, 1), StandardCharsets.UTF_8);
+        var request = new String(transport.request(transport.current().url, "/", null, 1, ""), StandardCharsets.UTF_8);
         equal(request.contains("\r\nUser-Agent: tenure-java/" + version + "\r\n"), true);
     }
 
