@@ -72,6 +72,7 @@ fn every_command_survives_the_log() {
     use peer::command::Kind;
     assert_reads(
         Kind::Release(peer::Release {
+            report: None,
             key: wire_key(),
             token: 9,
             holder: String::new(),
@@ -88,6 +89,7 @@ fn every_command_survives_the_log() {
     );
     assert_reads(
         Kind::Release(peer::Release {
+            report: None,
             key: wire_key(),
             token: 0,
             holder: "a".to_owned(),
