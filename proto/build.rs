@@ -10,7 +10,7 @@ const PEER: &[&str] = &["tenure/peer/v1/peer.proto", "tenure/peer/v1/log.proto",
 /// The messages whose deprecated fields are on the wire and not in the structs; `src/first_release.rs` says why.
 const WITH_TWINS: &[&str] = &["ResponseHeader", "Member", "AddMemberRequest"];
 /// The methods that services have gained since a release. Programs that implement a service need not have them.
-const ADDED_METHODS: &[&str] = &["r#yield", "complete", "update_job", "init", "explain", "list_ended"];
+const ADDED_METHODS: &[&str] = &["r#yield", "complete", "update_job", "init", "report", "explain", "list_ended"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
@@ -34,6 +34,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".tenure.v1.Ending.revocation")
         .boxed(".tenure.v1.Ending.outage")
         .boxed(".tenure.peer.v1.Release.report")
+        .boxed(".tenure.peer.v1.Report.report")
         .bytes(".tenure.peer.v1")
         .compile_fds(all)?;
     // This attribute must follow the derive, where no option of the generator puts one.

@@ -51,6 +51,8 @@ pub enum Command {
     Yield(Box<Yield>),
     Complete(Box<Complete>),
     SetData(Box<SetData>),
+    /// A holder's report, which only the server's history reads.
+    Report,
     SetLimits {
         leases_per_namespace: Option<u64>,
         waiters_per_lease: Option<u32>,

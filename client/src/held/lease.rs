@@ -34,6 +34,8 @@ use crate::{
     transport::retry::Released,
 };
 
+const MAX_REPORT_WAIT: Duration = Duration::from_millis(500);
+
 /// A lease that this process holds. It is renewed in the background until it is released, lost or dropped.
 ///
 /// - End the work under the lease when [`Lease::cancellation`] fires, or when [`Lease::lost`] returns.
@@ -285,6 +287,19 @@ impl Lease {
     #[must_use]
     pub fn report(&self) -> Option<v1::HolderReport> {
         self.hold.report()
+    }
+
+    /// Sends the report of a hold that is left to expire. The application may be about to exit, so this waits for the
+    /// response, but only for a small part of the time that the lease has left.
+    pub(crate) async fn report_without_release(&self) {
+        let Some(report) = self.hold.report() else { return };
+        let Hold { namespace, name, token, .. } = &*self.hold;
+        let request =
+            v1::ReportRequest { namespace: namespace.clone(), name: name.clone(), token: *token, report: Some(report) };
+        let raw = self.raw.clone();
+        // A failure only costs the report. Replicas before 0.1.6 do not know the call.
+        let sending = tokio::spawn(async move { drop(raw.report(request).await) });
+        let _ = tokio::time::timeout(MAX_REPORT_WAIT.min(self.hold.until_give_up() / 4), sending).await;
     }
 
     /// Sends the report of a hold that a newer one has replaced.

@@ -183,6 +183,15 @@ impl RawClient {
         self.unary(call, request, async |channel, request| lease_service(channel).history(request).await).await
     }
 
+    /// Adds a holder's report to the history without releasing the lease. Requires replicas of 0.1.6.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed it within the request timeout.
+    pub async fn report(&self, request: v1::ReportRequest) -> Result<v1::ReportResponse, Error> {
+        let call = Call::new("report", &request.namespace, &request.name, Effect::Idempotent);
+        self.unary(call, request, async |channel, request| lease_service(channel).report(request).await).await
+    }
+
     /// Explains why the holder of a lease changed. Requires replicas of 0.1.6.
     ///
     /// # Errors

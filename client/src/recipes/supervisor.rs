@@ -87,6 +87,8 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
             lease.hold().end_deadline();
         } else if decision.release {
             self.resign(lease).await;
+        } else {
+            lease.report_without_release().await;
         }
         decision.error.map_or(Ok(TermEnd { outcome, campaigns_again: decision.then == Then::Campaign }), Err)
     }

@@ -309,6 +309,7 @@ impl LeaseTable {
             Command::Yield(it) => self.ask_to_yield(it, context),
             Command::Revoke(revoke) => self.revoke(revoke, context),
             Command::SetData(set) => self.set_data(set, context),
+            Command::Report => Outcome::Done,
             Command::SetLimits { leases_per_namespace, waiters_per_lease } => {
                 self.limits = Limits {
                     leases_per_namespace: leases_per_namespace.unwrap_or(self.limits.leases_per_namespace),
@@ -548,6 +549,7 @@ fn runs_before_expiry(command: &Command) -> bool {
         | Command::Put(_)
         | Command::Delete(_)
         | Command::SetData(_)
+        | Command::Report
         | Command::SetLimits { .. }
         | Command::Bootstrap { .. } => false,
     }

@@ -124,6 +124,7 @@ pub(super) fn entry(path: &str) -> Entry {
             | Method::LeasePut
             | Method::LeaseDelete
             | Method::LeaseHistory
+            | Method::LeaseReport
             | Method::LeaseExplain
             | Method::LeaseListEnded,
         ) => Entry::ByMessage,

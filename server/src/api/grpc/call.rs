@@ -173,6 +173,12 @@ impl Changing for v1::ReleaseRequest {
     }
 }
 
+impl Changing for v1::ReportRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(Verb::Acquire, &self.namespace, &self.name)
+    }
+}
+
 impl Changing for v1::RevokeRequest {
     fn need(&self) -> Need<'_> {
         of_lease(Verb::Revoke, &self.namespace, &self.name)

@@ -194,7 +194,9 @@ impl<'a> Needs<'a> {
         let acquire = |holder: &'a str| Some(Need { holder: Some(holder), ..of_lease(Verb::Acquire, namespace, name) });
         Self::OfCommand(match &command.kind {
             Some(Kind::Acquire(it)) => [acquire(&it.holder), None],
-            Some(Kind::Release(_) | Kind::SetData(_) | Kind::Complete(_)) => [need(Verb::Acquire), None],
+            Some(Kind::Release(_) | Kind::Report(_) | Kind::SetData(_) | Kind::Complete(_)) => {
+                [need(Verb::Acquire), None]
+            }
             Some(Kind::Put(it)) => [need(Verb::Put), it.hold.as_ref().and_then(|hold| acquire(&hold.holder))],
             Some(Kind::Replace(peer::Replace { hold: Some(Hold::Grant(it)), .. })) => {
                 [acquire(&it.holder), need(Verb::Put)]

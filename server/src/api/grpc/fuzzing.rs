@@ -14,7 +14,7 @@ use super::{pages, validate};
 use crate::config::ServiceLimits;
 
 /// The requests that [`request`] can decode; an index into this list selects one.
-pub const REQUESTS: [&str; 17] = [
+pub const REQUESTS: [&str; 18] = [
     "AcquireRequest",
     "RenewRequest",
     "ReleaseRequest",
@@ -32,6 +32,7 @@ pub const REQUESTS: [&str; 17] = [
     "UpdateJobRequest",
     "ExplainRequest",
     "ListEndedRequest",
+    "ReportRequest",
 ];
 
 /// The wall clock against which due times are checked, in milliseconds since 1970.
@@ -73,7 +74,8 @@ pub fn request(kind: usize, bytes: &[u8]) -> Option<Result<Checked, Status>> {
         13 => checked(bytes, |request| command(validate::complete(request), Kind::Complete)),
         14 => checked(bytes, |request| command(validate::update_job(request, &limits), Kind::UpdateJob)),
         15 => checked(bytes, |request| read(validate::explain(request))),
-        _ => checked(bytes, |request| read(validate::list_ended(request))),
+        16 => checked(bytes, |request| read(validate::list_ended(request))),
+        _ => checked(bytes, |request| command(validate::report(request), Kind::Report)),
     }
 }
 

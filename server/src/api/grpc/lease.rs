@@ -41,6 +41,10 @@ impl LeaseService for Leases {
         write::release(&self.0, request).await.map(Response::new)
     }
 
+    async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportResponse>, Status> {
+        write::report(&self.0, request).await.map(Response::new)
+    }
+
     async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Result<Response<v1::RevokeResponse>, Status> {
         write::revoke(&self.0, request).await.map(Response::new)
     }

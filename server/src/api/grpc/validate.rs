@@ -124,6 +124,14 @@ pub(super) fn release(request: v1::ReleaseRequest) -> Result<peer::Release, Stat
     violations.into_result(release)
 }
 
+pub(super) fn report(request: v1::ReportRequest) -> Result<peer::Report, Status> {
+    let mut violations = Violations::default();
+    let key = Some(fields::key(request.namespace, request.name));
+    let command = peer::Report { key, token: request.token, report: request.report.and_then(reports::bounded) };
+    rules::report(&mut violations, &command);
+    violations.into_result(command)
+}
+
 /// Converts the request to a `peer::Revoke`. If its token is 0, the caller sets that of the present hold.
 pub(super) fn revoke(request: v1::RevokeRequest) -> Result<peer::Revoke, Status> {
     let (mut violations, key) = (Violations::default(), fields::key(request.namespace, request.name));

@@ -1,4 +1,4 @@
-//! `Release`, `Revoke`, `Yield`, `Complete`, `Put` and `Delete`: each asks for one change and returns its outcome.
+//! `Release`, `Report`, `Revoke`, `Yield`, `Complete`, `Put` and `Delete`: each asks for one change and returns its outcome.
 
 use std::time::Duration;
 
@@ -64,6 +64,18 @@ pub(in crate::api) async fn release(
         }),
         _ => Err(status::unknown_answer()),
     }
+}
+
+pub(super) async fn report(
+    service: &Service,
+    request: Request<v1::ReportRequest>,
+) -> Result<v1::ReportResponse, Status> {
+    let ChangeCall { command, by, timeout } = service.begin_change(request, validate::report)?;
+    if service.parts.router.uses_version(WITH_REPORTS) {
+        let lease = lease_name(command.key.as_ref());
+        accepted(service.change(&by, CommandKind::Report(command).into(), timeout).await, &lease)?;
+    }
+    Ok(v1::ReportResponse { header: service.header() })
 }
 
 pub(in crate::api) async fn revoke(

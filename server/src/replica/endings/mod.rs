@@ -26,8 +26,8 @@ use crate::storage::wire::{
     remarks::{Remark, Report},
 };
 
-/// The greatest number of pending yield requests whose requester is remembered.
-const MAX_YIELD_REQUESTS: usize = 10_000;
+/// The greatest number of yield requests, and of reports, that are remembered until their periods end.
+const MAX_PENDING: usize = 10_000;
 
 /// What a lease is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ pub(crate) struct Ended {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Endings {
     pub(crate) ended: Vec<Ended>,
-    /// The reports that are not about a period that this entry ended.
+    /// The reports about periods that had ended before this entry.
     pub(crate) late_reports: Vec<Report>,
 }
 
@@ -101,6 +101,8 @@ pub(crate) struct Tracker {
     timeline: Timeline,
     /// Who requested each pending yield, by token.
     yield_requests: HashMap<u64, v1::Requester>,
+    /// The reports of holders that let their leases expire, by token.
+    early_reports: HashMap<u64, v1::HolderReport>,
     /// This replica's node id, and the last entry that it stored before it started. `None` outside a running replica.
     replica: Option<(u64, u64)>,
     log: EndingLog,
@@ -117,6 +119,7 @@ impl Tracker {
     pub(crate) fn skip_to_snapshot(&mut self) {
         self.timeline = Timeline::default();
         self.yield_requests.clear();
+        self.early_reports.clear();
         self.stats.skip_to_snapshot();
     }
 
@@ -132,7 +135,7 @@ impl Tracker {
         for (token, requester) in std::mem::take(&mut remarks.yields) {
             let took_effect = table.yield_at(token).is_some()
                 || applied.closed.iter().any(|closed| closed.token == token && closed.was_asked_to_yield);
-            if took_effect && self.yield_requests.len() < MAX_YIELD_REQUESTS {
+            if took_effect && self.yield_requests.len() < MAX_PENDING {
                 self.yield_requests.entry(token).or_insert(requester);
             }
         }
@@ -157,18 +160,31 @@ impl Tracker {
             }
         }
         self.log.flush(wall);
-        Endings { ended, late_reports: remarks.into_late_reports() }
+        let mut late_reports = remarks.into_other_reports();
+        late_reports.retain(|report| !self.keep_if_early(report, table));
+        Endings { ended, late_reports }
+    }
+
+    /// Tells whether a report is about a period that has not ended. If so, it is kept until then.
+    fn keep_if_early(&mut self, report: &Report, table: &LeaseTable) -> bool {
+        let current = table.recent_holds(&report.key).into_iter().find(|hold| hold.end_time.is_none());
+        let Some(hold) = current.filter(|hold| hold.token == report.token) else { return false };
+        if report.is_from(hold.principal.as_deref().unwrap_or_default()) && self.early_reports.len() < MAX_PENDING {
+            self.early_reports.entry(hold.token).or_insert_with(|| report.report.clone());
+        }
+        true
     }
 
     fn facts(&mut self, hold: &Hold, lease: &Lease, applied: &Applied, remarks: &mut Remarks) -> v1::Ending {
         let requester = self.yield_requests.remove(&hold.token);
+        let early_report = self.early_reports.remove(&hold.token);
         let Some(closed) = find_closed(applied, hold) else {
             return v1::Ending { incomplete: true, ..Default::default() };
         };
         let mut ending = v1::Ending {
             last_renew_time: Some(timestamp_to_wire(closed.renew_time)),
             duration: Some(duration_to_wire(closed.duration_ms.into())),
-            report: remarks.take_report(hold),
+            report: early_report.or(remarks.take_report(hold)),
             yield_request: closed.was_asked_to_yield.then(|| Box::new(requester.unwrap_or_default())),
             ..Default::default()
         };
@@ -234,7 +250,7 @@ impl Remarks {
         self.revokers.remove(&hold.token).or_else(deleter).unwrap_or_default()
     }
 
-    fn into_late_reports(self) -> Vec<Report> {
+    fn into_other_reports(self) -> Vec<Report> {
         let mut reports: Vec<Report> = self.reports.into_values().flatten().collect();
         reports.sort_by_key(|report| report.token);
         reports

@@ -143,6 +143,21 @@ fn a_report_after_the_expiry_is_passed_on() {
 }
 
 #[test]
+fn a_report_without_a_release_waits_for_the_expiry() {
+    let mut fixture = Fixture::new();
+    let token = fixture.elect("user:a");
+    let report = |cause: Reported| {
+        let report = v1::HolderReport { cause: cause.into(), ..Default::default() };
+        Kind::Report(peer::Report { key: key(), token, report: Some(Box::new(report)) })
+    };
+    fixture.apply([by("user:b", report(Reported::Shutdown)), by("user:a", report(Reported::Failed))]);
+    assert_eq!((fixture.table.revision(), fixture.table.totals().held), (token, 1), "a report changes no lease");
+    fixture.wait(16);
+    assert_eq!(fixture.last().report.as_ref().unwrap().cause(), Reported::Failed);
+    assert!(fixture.late_reports.is_empty() && fixture.tracker.early_reports.is_empty());
+}
+
+#[test]
 fn an_outage_counts_even_if_a_delayed_renewal_follows_it() {
     let mut fixture = Fixture::new();
     let token = fixture.elect("");

@@ -311,15 +311,15 @@ impl Case<'_> {
 
     /// Tells whether a report would be in the history, had the holder sent one.
     const fn could_report(&self) -> bool {
-        self.question.stores_reports && self.ending.duration.is_some()
+        self.question.stores_reports && !self.ending.incomplete
     }
 
     /// Returns the advice, unless something else keeps the cluster from knowing more.
     fn or_enable_reports<'a>(&self, advice: &'a str) -> &'a str {
         if !self.question.stores_reports {
             "to record why holders stop, finish the upgrade with `tenure cluster upgrade --finish`"
-        } else if self.ending.duration.is_none() {
-            "this replica has no details about that time, so ask another replica or read the holder's log"
+        } else if self.ending.incomplete {
+            "this replica lacks details about that time, so ask another replica or read the holder's log"
         } else {
             advice
         }

@@ -248,6 +248,7 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
             violations.any_key("", it.key.as_ref());
             violations.holder_data("", &it.holder_data);
         }
+        Some(Kind::Report(it)) => report(&mut violations, it),
         Some(Kind::SetLimits(it)) => set_limits(&mut violations, it),
         Some(Kind::KeepSession(_)) => {}
         Some(Kind::Bootstrap(_)) => {
@@ -256,6 +257,17 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         None => unreachable!("was found unfit for the log"),
     }
     if violations.found.is_empty() { Ok(()) } else { Err(violations.found) }
+}
+
+pub(crate) fn report(violations: &mut Violations, command: &peer::Report) {
+    violations.any_key("", command.key.as_ref());
+    if command.token == 0 {
+        violations.add("token", "token is required: it is the fencing token of the grant that the report is about");
+    }
+    match &command.report {
+        Some(report) => violations.at_most("report.message", report.message.len(), MAX_RESULT_MESSAGE),
+        None => violations.add("report", "report is required, with a cause such as FAILED"),
+    }
 }
 
 pub(crate) fn set_limits(violations: &mut Violations, limits: &peer::SetLimits) {

@@ -224,6 +224,7 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             holder_data: Arc::from(&set.holder_data[..]),
             sequence: set.sequence,
         })),
+        Kind::Report(_) => Command::Report,
         Kind::SetLimits(limits) => Command::SetLimits {
             leases_per_namespace: Some(limits.leases_per_namespace).filter(|limit| *limit != 0),
             waiters_per_lease: Some(limits.waiters_per_lease).filter(|limit| *limit != 0),
@@ -268,6 +269,7 @@ pub(crate) fn can_be_logged(command: &peer::Command) -> bool {
             it.key.is_some() && it.action() != Default::default() && has_reason
         }
         Some(Kind::SetData(set)) => set.key.is_some(),
+        Some(Kind::Report(report)) => report.key.is_some(),
         Some(Kind::Bootstrap(bootstrap)) => bootstrap.counter_start < COUNTER_END,
     }
 }

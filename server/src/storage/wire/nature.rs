@@ -104,6 +104,7 @@ impl<'a> Nature<'a> {
                 if is_of_runner(it.action()) { Safe } else { Never },
             ),
             Some(Kind::SetData(it)) => (WITH_REVOKE, it.key.as_ref(), Ordinary, 1, Counts, Never),
+            Some(Kind::Report(it)) => (WITH_REPORTS, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
             // A new cluster has no earlier version to go back to.
             Some(Kind::Bootstrap(_)) => (VERSION, None, Ordinary, 1, Exempt, Never),
             // A command of an unknown kind is refused before it gets into the log.
@@ -208,6 +209,7 @@ mod tests {
             (Kind::Acquire(with_terms), 7, true, Ordinary, 1, Counts, Never),
             (Kind::Release(with_successor), 7, true, Priority, 1, Exempt, Safe),
             (Kind::Release(with_report), 11, true, Priority, 1, Exempt, Safe),
+            (Kind::Report(peer::Report { key: key(), ..Default::default() }), 11, true, Ordinary, 1, Exempt, Safe),
             (finish(0), 7, false, Ordinary, 1, Exempt, Never),
             (finish(8), 8, false, Ordinary, 1, Exempt, Never),
             (Kind::Bootstrap(Default::default()), VERSION, false, Ordinary, 1, Exempt, Never),

@@ -17,7 +17,7 @@ pub(crate) enum Remark {
     ForcedDelete { key: LeaseKey, by: v1::Requester },
 }
 
-/// A holder's report, as it arrived with a release.
+/// A holder's report, as it arrived.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Report {
     pub(crate) key: LeaseKey,
@@ -46,10 +46,10 @@ impl Remark {
         };
         let key_of = |key: &peer::Key| LeaseKey::trusted(key.namespace.as_str(), key.name.as_str());
         match command.kind.as_mut()? {
-            Kind::Release(release) => {
-                let report = *release.report.take()?;
-                let key = key_of(release.key.as_ref()?);
-                Some(Self::Report(Report { key, token: release.token, principal: principal(), report }))
+            Kind::Release(peer::Release { key, token, report, .. })
+            | Kind::Report(peer::Report { key, token, report }) => {
+                let report = *report.take()?;
+                Some(Self::Report(Report { key: key_of(key.as_ref()?), token: *token, principal: principal(), report }))
             }
             Kind::Yield(request) => Some(Self::Yield { token: request.token, by: requester() }),
             Kind::Revoke(revoke) => Some(Self::Revoke { token: revoke.token, by: requester() }),

@@ -115,6 +115,7 @@ fn check_limits(command: &Command) {
             assert!(job.runner.len() <= 256 && job.schedules.len() <= 8 && job.schedules.concat().len() <= 4096);
         }
         Kind::SetData(set) => check_any_name(set.key.as_ref()),
+        Kind::Report(report) => check_any_name(report.key.as_ref()),
         Kind::KeepSession(_) | Kind::Detach(_) | Kind::Replace(_) | Kind::SetLimits(_) | Kind::Bootstrap(_) => {
             panic!("no request of a client may become this command: {command:?}")
         }
