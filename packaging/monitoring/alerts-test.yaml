@@ -39,6 +39,29 @@ tests:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{alertname="TenureNobodyElected",job="tenure-faulty"}', value: 1 }]
+  # A rolling restart changes the leader several times, but on purpose.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_election_recent_changes{job="tenure-faulty",name="a",planned="false"}', values: 3x5 }
+      - { series: 'tenure_election_recent_changes{job="tenure-faulty",name="b",planned="true"}', values: 10x5 }
+      - { series: 'tenure_election_recent_changes{job="tenure-sound",name="a",planned="false"}', values: 2x5 }
+      - { series: 'tenure_election_recent_changes{job="tenure-sound",name="a",planned="true"}', values: 9x5 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{alertname="TenureElectionFlapping",job="tenure-faulty"}', value: 2 }]
+  # Six nodes are many among 40, but not among 4,000. Nodes that shut down do not count.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_lease_ends_total{job="tenure-faulty",kind="node",cause="expired"}', values: 0x5 6x2 }
+      - { series: 'tenure_nodes{job="tenure-faulty"}', values: 40x8 }
+      - { series: 'tenure_lease_ends_total{job="tenure-sound",kind="node",cause="expired"}', values: 0x5 6x2 }
+      - { series: 'tenure_lease_ends_total{job="tenure-sound",kind="node",cause="shutdown"}', values: 0x5 900x2 }
+      - { series: 'tenure_nodes{job="tenure-sound"}', values: 4000x8 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{ labels: '{alertname="TenureManyNodesGone",job="tenure-faulty"}', value: 1 }]
   # A learner that is ready makes no majority.
   - interval: 1m
     input_series:

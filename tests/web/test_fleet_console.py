@@ -86,7 +86,31 @@ def test_the_time_without_a_leader_counts_from_the_last_renewal(api: Api, page: 
     expect(page.locator(".timeline title").first).to_have_text(f"dead{MARKUP}: expired")
     expect(page.locator(".axis text").first).to_have_text(re.compile(r"^\d\d:\d\d"))
     expect(page.locator(".timeline .silent, .timeline path.expired")).to_have_count(2)
-    expect(page.locator(".legend")).to_contain_text("after the last renewal")
+    expect(page.locator(".legend")).to_contain_text("the holder had stopped")
+    assert page.locator("main img").count() == 0
+
+
+def test_the_overview_leads_with_elections_and_explains_them_like_the_api(api: Api, page: Page) -> None:
+    key = "flaky/db"
+    token = api.acquire(key, "sleepy", labels={"tenure.dev/kind": "election"})
+    stopped = api.lease(key)["acquireTime"]
+    page.goto("/ui/overview?namespace=flaky")
+    expect(panel(page, "Elections without a leader")).to_contain_text("0 of 1 elections")
+    titles = ["Elections without a leader", "Nodes that are gone", "Contended leases"]
+    expect(page.locator(".panel h2")).to_have_text(titles)
+
+    # A gap is drawn from a quarter of a second on.
+    time.sleep(0.5)
+    report = {"cause": "PAUSED", "message": MARKUP, "stopTime": stopped}
+    api.call("POST", f"{path(key)}/release", {"token": token, "report": report})
+    expect(panel(page, "Elections without a leader")).to_contain_text(f"1 of 1 elections{key}")
+    what, _, advice = api.call("GET", f"{path(key)}/why")["sentences"]
+    expect(page.locator(".reasons")).to_contain_text(f"{key} paused{what}")
+    assert page.locator("main img").count() == 0
+    page.locator(".reasons").get_by_role("link", name=key).click()
+    expect(page.locator("p.why")).to_contain_text(what)
+    expect(page.locator("p.why")).to_contain_text(advice)
+    expect(page.locator(".timeline svg:has(.silent) title")).to_contain_text("paused: ")
     assert page.locator("main img").count() == 0
 
 

@@ -116,7 +116,8 @@ def test_the_overview_shows_only_what_its_viewer_may_see(guarded, new_page):
     page.get_by_label("Token").fill(guarded.token)
     page.get_by_role("button", name="Sign in").click()
     expect(page).to_have_url(screen)
-    expect(page.locator(".panel")).to_have_count(7)
+    expect(page.locator(".panel")).to_have_count(8)
+    expect(page.locator(".reasons")).to_be_hidden()
     with console.open("GET", screen, headers=STREAM) as response:
         event = next(event["data"] for event in events(response) if "Contended" in event["data"])
     assert not [secret for secret in (*secrets, "all namespaces") if secret in page.content() + event]

@@ -23,7 +23,7 @@ BACKUP = "db/backup"
 # The address of each screen, and texts that it must show.
 SCREENS = {
     "lease": (f"leases/{SCHEDULER}", ["10.0.3.14:8080", "scheduler-6 has waited", "expired", "released", "revoked"]),
-    "overview": ("", ["is healthy", "4 of 200 nodes", "exit 42", "search/reindex3 of 16", "still running"]),
+    "overview": ("", ["is healthy", "1 of 6 elections", "4 of 200 nodes", "paused or blocked", "exit 42", "search/reindex3 of 16", "still running"]),
     "shards": ("shards", ["128 of 128", "13 of 16", "0 of 8"]),
     "group": (f"leases/{INBOXES}", ["128 of 128", "mailer-8", "yielding", "Latest shard moves"]),
     "schedules": ("jobs", ["overdue", "running", "not completed", "Next run", "exit 42", "paused"]),
@@ -38,6 +38,10 @@ SCREENS = {
 }
 # The screens that docs/console.md has pictures of.
 PICTURED = set(SCREENS) - {"shards", "schedule", "heartbeats"}
+
+
+def resign(api, key, token, **report):
+    api.call("POST", f"{path(key)}/release", {"token": token, "report": report})
 
 
 def add_nodes(api):
@@ -98,7 +102,7 @@ def scene(api):
 
     token = api.acquire(SCHEDULER, "scheduler-1", labels={**ELECTION, "app": "billing"})
     api.acquire_many(ready[:3000])
-    api.release(SCHEDULER, token)
+    resign(api, SCHEDULER, token, cause="SHUTDOWN")
     api.acquire(SCHEDULER, "scheduler-2")
     api.acquire_many(ready[3000:])
     add_nodes(api)
@@ -114,7 +118,8 @@ def scene(api):
     api.release("ci/deploy-staging", api.acquire("ci/deploy-staging", "pipeline-8812"))
     for key in ("ingress/controller", "kafka/rebalancer", "metrics/compactor", "search/indexer"):
         name = key.split("/")[1]
-        api.release(key, api.acquire(key, f"{name}-1", labels=ELECTION))
+        report = {"cause": "FAILED", "message": "TimeoutError"} if name == "indexer" else {"cause": "SHUTDOWN"}
+        resign(api, key, api.acquire(key, f"{name}-1", labels=ELECTION), **report)
         api.acquire(key, f"{name}-2", duration="1800s")
         enqueue(api, key, f"{name}-3")
     api.acquire("ci/deploy-production", "pipeline-8807", duration="600s")
@@ -130,6 +135,7 @@ def scene(api):
     add_schedules(api)
     add_jobs(api)
     until(lambda: api.lease(SCHEDULER)["state"] == "EXPIRED")
+    resign(api, SCHEDULER, api.lease(SCHEDULER)["token"], cause="PAUSED", duration="5s")
     api.acquire(SCHEDULER, "scheduler-4", holderData=encoded("10.0.3.14:8080"))
     for holder in ("scheduler-5", "scheduler-6", "scheduler-1"):
         enqueue(api, SCHEDULER, holder)

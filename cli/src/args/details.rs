@@ -47,8 +47,8 @@ const WATCH: &[&str] = &[
 const HISTORY: &[&str] = &[
     "Each row is one period of ownership, newest first. The command shows up to 100 rows by default, and up to 1,000 \
      with `--limit`. If the cluster authenticates clients, PRINCIPAL shows who acquired the lease. REASON is HELD for \
-     the current holder, and PREEMPTED if the lease expired after a yield request. CAUSE says what led to the end, \
-     with a question mark if it is only inferred. `tenure why` explains it.",
+     the current holder, and PREEMPTED if the lease expired after a yield request. CAUSE appears if more is known, \
+     such as a pause. A question mark means that it is only inferred. `tenure why` explains it.",
     "With `--since` and no name, each row is a period that ended in the namespace, or in the cluster with `-A`. GAP is \
      the time without a holder that followed. Leases that ended together are summarised on stderr.",
     "For a job, DUE is the scheduled time, COMPLETED is `yes`, `no` or `running`, and ATTEMPT numbers the attempts at \

@@ -135,7 +135,7 @@ fn table(printer: Printer, holds: &[Numbered]) -> String {
         ("COMPLETED", any(is_run)),
         ("ATTEMPT", any(|hold| hold.attempt > 0)),
         ("RESULT", any(|hold| hold.result.is_some())),
-        ("CAUSE", any(|hold| hold.ending.is_some())),
+        ("CAUSE", any(endings::has_hidden_cause)),
     ];
     let mut headers = if wide { rows::HOLD_WIDE } else { rows::HOLD }.to_vec();
     headers.extend(further.iter().filter_map(|(header, is_shown)| is_shown.then_some(*header)));

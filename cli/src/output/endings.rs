@@ -14,6 +14,13 @@ pub(crate) fn cause(hold: &v1::Hold) -> Cell {
     format!("{}{}", ending.cause().as_str_name(), if ending.inferred { "?" } else { "" }).into()
 }
 
+/// Tells whether a period has a cause that its end reason and its result do not show.
+pub(crate) fn has_hidden_cause(hold: &v1::Hold) -> bool {
+    let Some(cause) = hold.ending.as_ref().map(|ending| ending.cause()) else { return false };
+    let is_in_result = matches!(cause, Cause::Finished | Cause::Failed) && hold.result.is_some();
+    !is_in_result && cause.as_str_name() != hold.end_reason().as_str_name()
+}
+
 /// Returns the GAP cell of a period: the time without a holder after it.
 pub(crate) fn gap(hold: &v1::Hold) -> Cell {
     let gap = hold.ending.as_ref().and_then(|ending| duration(ending.without_holder.as_ref()));

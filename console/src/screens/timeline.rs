@@ -75,8 +75,7 @@ pub(super) fn section(holds: &Holds, now: UnixMillis) -> Markup {
         div.card.history {
             svg.timeline role="img" aria-label="Timeline of the holders in the table below" {
                 rect.nobody y="18" width="100%" height="26" {}
-                g { @for at in (0..holds.list.len()).rev() { (bar(holds, at, scale)) } }
-                g { @for at in (0..holds.list.len()).rev() { (gap(holds, at, scale)) } }
+                g { @for at in (0..holds.list.len()).rev() { (bar(holds, at, scale)) (gap(holds, at, scale)) } }
                 g { @for at in (0..holds.list.len()).rev() { (end_mark(holds, at, scale)) } }
                 g.axis {
                     @for (at, label) in scale.ticks() {

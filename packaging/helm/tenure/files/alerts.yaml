@@ -49,6 +49,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: A lease has candidates, and none takes over. Find it under Elections in the console, and check their connections.
+      # Only the Raft leader exports these series.
+      - alert: TenureElectionFlapping
+        expr: |
+          max by (job, namespace, exported_namespace, name) (tenure_election_recent_changes{planned="false"}) >= 3
+          or max by (job, namespace, exported_namespace, name) (tenure_election_recent_changes{planned="true"}) >= 10
+        labels: { severity: warning }
+        annotations:
+          summary: An election has lost its leader again and again in the last 10 minutes. Run `tenure why NAME`.
+      - alert: TenureManyNodesGone
+        expr: |
+          sum by (job) (increase(tenure_lease_ends_total{kind="node",cause="expired"}[5m])) >= 3
+          and sum by (job) (increase(tenure_lease_ends_total{kind="node",cause="expired"}[5m])) >= max by (job) (tenure_nodes) / 10
+        labels: { severity: critical }
+        annotations:
+          summary: Many nodes have stopped their heartbeats within 5 minutes. Run `tenure history -A --since 10m` to see what they share.
       - alert: TenureFrequentElections
         expr: increase(tenure_raft_leader_changes_total[15m]) >= 4
         for: 5m

@@ -7,6 +7,7 @@ mod backups;
 mod copies;
 mod crowd;
 mod distance;
+mod endings;
 mod health;
 mod issuers;
 mod monitoring;

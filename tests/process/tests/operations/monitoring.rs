@@ -8,6 +8,7 @@ use tempfile::TempDir;
 use tenure_tests::{
     Api, Cluster, Settings, Tool, api, binaries,
     ports::{self, Port},
+    v1,
     wait::{HANG_TIMEOUT, eventually},
 };
 use tokio::process::Command;
@@ -16,6 +17,12 @@ use crate::operator::{configure, tenure};
 
 fn files() -> PathBuf {
     binaries::repository().join("packaging/monitoring")
+}
+
+/// Returns the request of a candidate that never renews.
+fn election(name: &str) -> v1::AcquireRequest {
+    let labels = [("tenure.dev/kind".to_owned(), "election".to_owned())].into();
+    v1::AcquireRequest { labels, ..api::acquire("default", name, "me", 1_000) }
 }
 
 /// A Prometheus that scrapes some replicas and evaluates the alerts.
@@ -100,6 +107,8 @@ async fn promtool_accepts_the_metrics_and_every_panel_of_the_dashboard_has_data(
         eventually(async || {
             api.acquire(api::acquire("default", "expires", "me", 1_000)).await?;
             api.get("default", "expires").await?;
+            api.acquire(election("flaps")).await?;
+            api.acquire(api::acquire("nodes", "flaps", "me", 1_000)).await?;
             prometheus.query(&expression).await?.pop().with_context(|| format!("{expression} has no data"))
         })
         .await?;
@@ -140,5 +149,30 @@ async fn alerts_notice_real_faults() -> anyhow::Result<()> {
     cluster.replica((raft_leader + 1) % 3 + 1)?.kill()?;
     let outage = r#"ALERTS{alertname="TenureNoMajority"} unless on () last_over_time(tenure_ready[3s])"#;
     eventually(async || prometheus.query(outage).await?.pop().context("no alert outlasts the last replica")).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alerts_fire_for_a_flapping_election_and_for_nodes_that_go_together() -> anyhow::Result<()> {
+    let cluster = Cluster::calm("ending-alerts").await?;
+    let prometheus = Prometheus::scraping(&Vec::from_iter(cluster.replicas.iter().map(|replica| replica.http.addr())))?;
+    eventually(async || prometheus.query("tenure_nodes").await?.pop().context("not scraped yet")).await?;
+    let early = prometheus.alerts().await?;
+    ensure!(!early.contains("ElectionFlapping") && !early.contains("ManyNodesGone"), "{early:?}");
+
+    let api = cluster.api();
+    for n in 0..5 {
+        api.grant(api::acquire("nodes", &format!("node-{n}"), "me", 1_000)).await?;
+    }
+    let firing = async |selector: &str| {
+        let query = format!(r#"ALERTS{{alertstate="firing",{selector}}}"#);
+        prometheus.query(&query).await?.pop().with_context(|| format!("{query} is empty"))
+    };
+    eventually(async || firing(r#"alertname="TenureManyNodesGone""#).await).await?;
+    eventually(async || {
+        api.acquire(election("flaps")).await?;
+        firing(r#"alertname="TenureElectionFlapping",namespace="default",name="flaps""#).await
+    })
+    .await?;
     cluster.passed()
 }

@@ -16,7 +16,7 @@ use tenure_tests::{
 use crate::operator::{logged, says, tenure, tenured};
 
 /// The newest cluster version that this build supports.
-pub(crate) const NEWEST: u32 = 10;
+pub(crate) const NEWEST: u32 = 11;
 /// The release that supports only cluster version 1.
 const FIRST_RELEASE: &str = "f1037ef";
 

@@ -137,7 +137,7 @@ fn only_the_first_late_report_of_a_hold_s_own_user_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     record(&mut store, &[("a", 1), ("b", 3)]);
-    record(&mut store, &[("a", 2)]);
+    record(&mut store, &[("a", 4)]);
     let report = |name, token, principal: &str, message: &str| Report {
         key: key(name),
         token,
@@ -145,15 +145,15 @@ fn only_the_first_late_report_of_a_hold_s_own_user_is_kept() {
         report: v1::HolderReport { message: message.into(), ..Default::default() },
     };
     let reports = vec![
-        report("a", 2, "user:b", "another user"),
-        report("a", 2, "", "no user"),
-        report("b", 2, "user:a", "another lease"),
+        report("a", 4, "user:b", "another user"),
+        report("a", 4, "", "no user"),
+        report("b", 4, "user:a", "another lease"),
         report("a", 9, "user:a", "an unknown token"),
-        report("a", 2, "user:a", "first"),
-        report("a", 2, "user:a", "second"),
+        report("a", 4, "user:a", "first"),
+        report("a", 4, "user:a", "second"),
     ];
     store.add_reports(reports).unwrap();
-    store.add_reports(vec![report("a", 2, "user:a", "third")]).unwrap();
+    store.add_reports(vec![report("a", 4, "user:a", "third")]).unwrap();
     let messages = |name| {
         let holds = Reader::new(&store, 0).holds_until(&key(name), u64::MAX, 9).unwrap();
         Vec::from_iter(holds.into_iter().map(|hold| hold.ending.unwrap().report.map(|report| report.message)))

@@ -179,3 +179,31 @@ async fn only_the_user_of_a_hold_completes_it_and_the_audit_records_that() -> an
     audited(&cluster, |it| it["principal"] == "user:operator" && it["allowed"] == false).await?;
     cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn endings_need_the_history_permission_and_only_the_holder_s_user_can_report() -> anyhow::Result<()> {
+    let (cluster, [alice, bob, operator, neighbour]) = secured("ending-rights").await?;
+    let token = alice.grant(api::whole("gpus", "trainer")).await?.token;
+    let report = v1::HolderReport { cause: v1::holder_report::Cause::Failed.into(), ..Default::default() };
+    let forged = v1::ReportRequest { name: "gpus".into(), token, report: Some(report), ..Default::default() };
+    lacks_right(neighbour.lease.clone().report(forged.clone()).await)?;
+    bob.lease.clone().report(forged.clone()).await?;
+    operator.lease.clone().revoke(v1::RevokeRequest { name: "gpus".into(), token, ..Default::default() }).await?;
+    bob.lease.clone().report(forged).await?;
+    for name in ["gpus-1", "gpus-2", "gpus-3"] {
+        neighbour.grant(api::whole(name, "other")).await?;
+        neighbour.lease.clone().revoke(v1::RevokeRequest { name: name.into(), ..Default::default() }).await?;
+    }
+
+    let why = |name: &str| v1::ExplainRequest { name: name.into(), ..Default::default() };
+    let explanation = alice.lease.clone().explain(why("gpus")).await?.into_inner();
+    ensure!(explanation.known.contains("revoked by user:operator at 127."), "{explanation:?}");
+    ensure!(explanation.together.is_none(), "alice may not read the other leases: {explanation:?}");
+    ensure!(explanation.hold.and_then(|hold| hold.ending).is_some_and(|ending| ending.report.is_none()));
+    let together = neighbour.lease.clone().explain(why("gpus-1")).await?.into_inner().together;
+    ensure!(together.as_ref().is_some_and(|group| group.leases == 3), "{together:?}");
+    lacks_right(operator.lease.clone().explain(why("gpus")).await)?;
+    lacks_right(alice.lease.clone().list_ended(v1::ListEndedRequest::default()).await)?;
+    ensure!(alice.get("default", "gpus").await?.recent_holds.iter().all(|hold| hold.ending.is_none()));
+    cluster.passed()
+}

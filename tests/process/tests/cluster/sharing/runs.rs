@@ -109,6 +109,8 @@ async fn history_has_each_due_time_beyond_the_recent_holds_and_after_a_restart()
         let (history, recent) = (api.history("report").await?, api.get("default", "report").await?.recent_holds);
         let shown = history.iter().map(|it| (&*it.holder, it.token, it.due_time, it.done, it.renew_time.is_some()));
         ensure!(shown.eq(wanted.iter().copied()), "{history:#?}");
+        // Only History has endings.
+        let history = Vec::from_iter(history.into_iter().map(|hold| v1::Hold { ending: None, ..hold }));
         ensure!(recent.len() >= 8 && history.starts_with(&recent), "{recent:#?}");
         is_done(&api, DUE + 12).await?;
         cluster.kill_all()?;
