@@ -17,7 +17,7 @@ from support import SDK, TIMEOUT, until
 
 import tenure
 from tenure._core import clock
-from tenure._core.reports import Report, missed_deadline
+from tenure._core.reports import Report, json_of, missed_deadline
 
 CASES = json.loads((SDK / "../../sdk-tests/reports.json").read_text())["cases"]
 # A lease that is renewed at once, and that only a change of the clock can end.
@@ -32,6 +32,15 @@ NO_LEADER = {
 }
 
 
+UNKNOWN_CALL = {
+    "error": {
+        "status": "UNIMPLEMENTED",
+        "details": [{"@type": "google.rpc.ErrorInfo", "domain": "tenure.dev", "reason": "UNKNOWN_CALL"}],
+    }
+}
+SILENCE = {"silent": True}
+
+
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         replica, body = self.server, json.loads(self.rfile.read(int(self.headers["Content-Length"])))
@@ -43,12 +52,17 @@ class Handler(BaseHTTPRequestHandler):
         elif self.path.endswith("/renew"):
             results = [replica.renewal if item["token"] == 1 else RENEWED for item in body["items"]]
             message = NO_LEADER if NO_LEADER in results else {"results": results}
+        elif self.path.endswith("/report"):
+            message = replica.report_errors.pop() if replica.report_errors else {}
+            replica.reports.put(body)
+            if message is SILENCE:
+                self.rfile.read()
         elif "token" in body:
             replica.events.append(f"release {body['token']}")
             message = replica.release_errors.pop() if replica.release_errors else message
             replica.releases.put((body, dict(parse_qsl(self.headers.get("Tenure-Report", "")))))
         with suppress(OSError):
-            self.send_response(503 if message is NO_LEADER else 200)
+            self.send_response(503 if message is NO_LEADER else 404 if message is UNKNOWN_CALL else 200)
             self.end_headers()
             self.wfile.write(json.dumps({"header": {}, **message}).encode() + b"\n")
 
@@ -64,6 +78,7 @@ class Replica(ThreadingHTTPServer):
         self.url, self.tokens = f"http://127.0.0.1:{self.server_port}", itertools.count(1)
         self.renewal, self.release_errors = RENEWED, []
         self.events, self.releases = [], queue.Queue()
+        self.report_errors, self.reports = [], queue.Queue()
 
     def report(self, token=1):
         body, report = self.releases.get(timeout=TIMEOUT)
@@ -266,3 +281,61 @@ def test_a_heartbeat_reports_its_pause_after_it_has_the_lease_again(replica, cli
         notice_loss(heartbeat.lease._hold, 1000)
         assert replica.report()["cause"] == "PAUSED"
         assert replica.events == ["grant 1", "grant 2", "release 1"]
+
+
+def test_a_report_without_a_release_has_the_times_of_the_api():
+    expected = {"cause": "PAUSED", "duration": "9.800s", "stopTime": "2027-01-04T16:26:40.123Z"}
+    assert json_of(Report("PAUSED", "", 9.8, 1799080000.123).header()) == expected
+
+
+def fail_a_term(replica, style, error=ValueError):
+    """Returns the seconds from the work's failure until its exception has left a closed client."""
+    failed = []
+
+    def work(_):
+        failed.append(time.monotonic())
+        raise error("secret")
+
+    async def async_work(term):
+        work(term)
+
+    async def run():
+        async with tenure.aio.Client(replica.url, discovery=False) as client:
+            await client.election("a").run_until(asyncio.Event(), async_work)
+
+    with pytest.raises(error, match="secret"):
+        if style == "asyncio":
+            asyncio.run(run())
+        else:
+            with tenure.Client(replica.url, discovery=False) as client:
+                client.election("a").run_until(threading.Event(), work)
+    return time.monotonic() - failed[0]
+
+
+@pytest.mark.parametrize("style", ["threads", "asyncio"])
+@pytest.mark.parametrize("response", [{}, UNKNOWN_CALL, SILENCE], ids=["known", "unknown", "silent"])
+def test_work_that_raises_is_reported_without_a_release(replica, caplog, style, response):
+    replica.report_errors = [response]
+    assert fail_a_term(replica, style) < (2 if response is SILENCE else 0.45)
+    assert replica.reports.get_nowait() == {"token": 1, "report": {"cause": "FAILED", "message": "ValueError"}}
+    assert (replica.reports.qsize(), replica.events, caplog.messages) == (0, ["grant 1"], [])
+
+
+def test_work_without_memory_is_not_reported(replica):
+    fail_a_term(replica, "threads", MemoryError)
+    assert replica.reports.empty()
+
+
+def test_a_report_is_retried_until_a_replica_rejects_it(replica, client):
+    replica.report_errors, shutdown = [UNKNOWN_CALL, NO_LEADER], threading.Event()
+
+    def work(term):
+        # The shutdown is polled, so another term may begin.
+        if term.token == 1:
+            notice_loss(term._hold, 1000)
+            term.check()
+
+    client.election("a", **EAGER).run_until(shutdown, work, on_stopped=shutdown.set)
+    assert [replica.reports.get(timeout=TIMEOUT)["report"]["cause"] for _ in range(2)] == ["PAUSED"] * 2
+    with pytest.raises(queue.Empty):
+        replica.reports.get(timeout=1)

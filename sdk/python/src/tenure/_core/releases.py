@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
 
 from .._errors import NotApplied, OutcomeUnknown, TenureError
 from .runtime import Coro, T
@@ -38,10 +37,13 @@ class Releases:
                 self._repeater = self._transport.spawn(self._repeat())
             raise
 
-    async def try_once(self, release: Callable[[], Coro[T]]) -> None:
-        """Makes a call that is not repeated, and ignores its failure."""
-        with suppress(TenureError):
+    async def try_once(self, release: Callable[[], Coro[T]]) -> bool:
+        """Makes a call that is not repeated, and tells whether a replica has accepted or rejected it."""
+        try:
             await self._send_once(release)
+        except TenureError as error:
+            return not isinstance(error, (NotApplied, OutcomeUnknown))
+        return True
 
     async def _send_once(self, release: Callable[[], Coro[T]]) -> T:
         self._sending = self._sending or asyncio.Semaphore(MAX_RELEASES)

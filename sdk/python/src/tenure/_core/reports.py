@@ -8,8 +8,9 @@ from __future__ import annotations
 import asyncio
 import time
 from concurrent.futures import CancelledError
+from datetime import datetime, timezone
 from typing import NamedTuple
-from urllib.parse import urlencode
+from urllib.parse import parse_qsl, urlencode
 
 from .clock import Instant
 
@@ -33,6 +34,17 @@ class Report(NamedTuple):
         times = {"duration_ms": self.duration, "stop_time_ms": self.stop_time}
         fields = {"cause": self.cause, **{key: round(it * 1000) for key, it in times.items() if it is not None}}
         return urlencode({**fields, "message": truncated(self.message)} if self.message else fields)
+
+
+def json_of(header: str) -> dict[str, str]:
+    """Returns the report in a header as a message of the API."""
+    fields = dict(parse_qsl(header))
+    if duration := fields.pop("duration_ms", ""):
+        fields["duration"] = f"{int(duration) / 1000:.3f}s"
+    if stop_time := fields.pop("stop_time_ms", ""):
+        stopped = datetime.fromtimestamp(int(stop_time) / 1000, timezone.utc)
+        fields["stopTime"] = stopped.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return fields
 
 
 def truncated(message: str) -> str:
@@ -71,6 +83,8 @@ class Reporter:
         self.is_self_reclaimed = False
         # Why the SDK stopped the work. This outranks how the work then ended.
         self.stop_cause = ""
+        # True if the work has run out of memory.
+        self.is_memory_exhausted = False
         self._outcome: Report | None = None
         # The only key is None. A dictionary can note the first of several decisions in one step.
         self._headers: dict[None, str] = {}
@@ -85,6 +99,7 @@ class Reporter:
 
     def note_work(self, kind: type[BaseException] | None, error: BaseException | None) -> None:
         """Notes the first end of the work. The text of an exception is left out, because it may contain secrets."""
+        self.is_memory_exhausted |= isinstance(error, MemoryError)
         if kind is None:
             self._outcome = self._outcome or Report("FINISHED")
         elif issubclass(kind, (KeyboardInterrupt, asyncio.CancelledError, CancelledError)):

@@ -7,15 +7,18 @@ import itertools
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Generic
 
 from .._errors import Misuse, Refused, TenureError
+from . import clock
 from .bid import successor_field
 from .hold import Hold
 from .http import Exchange, Request
 from .keepalive import Keepalive
 from .release_call import ReleaseCall
 from .releases import Releases
+from .reports import json_of
 from .results import report
 from .runtime import Coro, Outcome, Runtime, T, drain, keep, log, process
 from .settings import Settings
@@ -23,6 +26,8 @@ from .transport import Call, Transport, lease_path
 
 # The seconds that a callback gets to stop when its client is closed, if its lease is long enough.
 CALLBACK_STOP_TIME = 5.0
+# The longest time in seconds that failed work waits for its report, and the pause between attempts to send it.
+MAX_REPORT_WAIT = REPORT_RETRY_DELAY = 0.5
 
 
 class Session(Transport):
@@ -87,26 +92,46 @@ class Session(Transport):
         if not (header := hold.report_header()):
             return
         request = Request("POST", lease_path(hold.namespace, hold.name) + "/release", {"token": hold.token}, header)
+        self.clean_up(self._reports.try_once(partial(self._attempt_report, request)))
 
-        async def send() -> None:
-            exchange = Exchange(self.endpoints[0])
-            try:
-                await exchange.send(request, self.settings.attempt_timeout)
-                await exchange.finish()
-            finally:
-                exchange.close()
+    async def _attempt_report(self, request: Request, failures: int = 0) -> None:
+        exchange = Exchange(self.endpoints[failures % len(self.endpoints)])
+        try:
+            await exchange.send(request, self.settings.attempt_timeout)
+            await exchange.finish()
+        finally:
+            exchange.close()
 
-        self.clean_up(self._reports.try_once(send))
+    async def _report_without_release(self, hold: Hold) -> None:
+        """Sends the report of a hold that is left to expire. Retries silently until the request timeout."""
+        with suppress(MemoryError):
+            fields = {"token": hold.token, "report": json_of(hold.report_header())}
+            request = Request("POST", lease_path(hold.namespace, hold.name) + "/report", fields)
+            begun, failures = clock.now(), 0
+            while clock.since(begun) < self.settings.request_timeout:
+                if await self._reports.try_once(partial(self._attempt_report, request, failures)):
+                    return
+                failures += 1
+                await asyncio.sleep(REPORT_RETRY_DELAY)
 
     def leave_to_expire(self, hold: Hold) -> Job[bool]:
         """Ends the belief and sends no release, so that parts of failed work have until the deadline to stop."""
+        may_report = not (hold.given_back or hold.inherited or hold.reporter.is_memory_exhausted)
         hold.given_back = True
+        # The application may be about to exit, so it waits for the report, but for a small part of the lease at most.
+        wait = min(MAX_REPORT_WAIT, hold.remaining() / 4)
         lasted = hold.end("WORK_FAILED", resigned=True)
         hold.work_ended.set()
+        # Nothing was released, so RELEASED would be wrong.
+        has_report = may_report and hold.report_header() not in ("", "cause=RELEASED")
         if not lasted:
+            if has_report:
+                self.soon(lambda: self.spawn(self._report_without_release(hold)))
             return Job.done(False)
 
         async def finish() -> bool:
+            if has_report:
+                await asyncio.wait([self.spawn(self._report_without_release(hold))], timeout=wait)
             await self._complete_if_final(hold)
             return True
 

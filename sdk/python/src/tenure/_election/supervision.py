@@ -70,9 +70,10 @@ class Supervision:
         elif isinstance(work.error, asyncio.CancelledError) and hold.remaining():
             advice = "For a quick handover, return when term.cancelled is set."
             log.warning("The task of the leader of %s was cancelled, so its lease expires. %s", hold.name, advice)
-        if not end.release:
-            return session.leave_to_expire(hold)
         hold.reporter.stop_cause = _REPORTED_CAUSES.get(self.policy.reason, "")
+        if not end.release:
+            hold.reporter.note_work(type(work.error) if work.error else None, work.error)
+            return session.leave_to_expire(hold)
         note_end(hold, None, None)
         return session.release(hold)
 
