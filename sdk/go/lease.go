@@ -222,7 +222,7 @@ func isUnconfirmed(ctx context.Context, err error) bool {
 // resign releases the lease after its work. If no replica confirms that, it is repeated in the background.
 func (l *Lease) resign() error {
 	if l.mustExpire {
-		l.expire()
+		l.expireWithReport()
 		return nil
 	}
 	timeout := l.client.transport.timeout

@@ -13,6 +13,10 @@ const (
 	maxLateness = time.Second
 	// maxOpenReports limits the concurrent report-only releases of a client, because each takes a connection.
 	maxOpenReports = 32
+	// maxReportWait is the longest time that work which has panicked waits for its report.
+	maxReportWait = 500 * time.Millisecond
+	// reportRetryDelay is the pause between attempts to send a report without a release.
+	reportRetryDelay = 500 * time.Millisecond
 )
 
 // holderReport tells the cluster with a release why the holder stopped. Its zero value is no report.
@@ -38,6 +42,19 @@ func (r holderReport) header() string {
 		fields.Set("stop_time_ms", strconv.FormatInt(r.stopTime.UnixMilli(), 10))
 	}
 	return fields.Encode()
+}
+
+// json returns the report as a message of the API.
+func (r holderReport) json() object {
+	fields := object{"cause": r.cause}
+	if r.message != "" {
+		fields["message"] = truncated(r.message)
+	}
+	if !r.stopTime.IsZero() {
+		fields["duration"] = strconv.FormatFloat(r.duration.Seconds(), 'f', 3, 64) + "s"
+		fields["stopTime"] = r.stopTime.UTC().Format(time.RFC3339Nano)
+	}
+	return fields
 }
 
 // missedDeadline tells why no renewal succeeded in time, for how long, and when the holder stopped. sent is noTime if
@@ -72,8 +89,8 @@ type reportFacts struct {
 	isSelfReclaimed bool
 	// isLeaving is set if the request to yield came from leaving a group, and not from the cluster.
 	isLeaving bool
-	// header is nil until the report is decided.
-	header *string
+	// decided is nil until the report is decided.
+	decided *holderReport
 }
 
 // stopCauses has the cause for each reason of the term policy that implies one.
@@ -104,16 +121,18 @@ func (h *hold) setReceived(isReceived bool) {
 	h.note(func(f *reportFacts) { f.isUnreceived = !isReceived })
 }
 
-// reportHeader returns the report of a lease that has ended. The first call decides it.
-func (l *Lease) reportHeader() string {
+func (l *Lease) reportHeader() string { return l.decideReport().header() }
+
+// decideReport returns the report of a lease that has ended. The first call decides it.
+func (l *Lease) decideReport() holderReport {
 	lost := l.hold.loss()
 	l.hold.mutex.Lock()
 	defer l.hold.mutex.Unlock()
-	if l.hold.facts.header == nil {
-		header := l.chooseReport(lost).header()
-		l.hold.facts.header = &header
+	if l.hold.facts.decided == nil {
+		chosen := l.chooseReport(lost)
+		l.hold.facts.decided = &chosen
 	}
-	return *l.hold.facts.header
+	return *l.hold.facts.decided
 }
 
 // chooseReport returns the first report that applies. The caller has the mutex of the hold.
@@ -176,15 +195,51 @@ func (l *Lease) sendReport() {
 	if release.report == "" {
 		return
 	}
-	t, used := l.client.transport, &route{}
+	l.client.attemptReport(context.Background(), l.client.transport.current(), release)
+}
+
+// attemptReport makes one silent attempt, and tells whether a replica has accepted or rejected it.
+func (c *Client) attemptReport(ctx context.Context, e *endpoint, report *call) bool {
+	t, used := c.transport, &route{}
 	timeout := min(releaseGrace, t.timeout)
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	select {
-	case l.client.openReports <- struct{}{}:
-		_, _ = t.exchange(ctx, t.current(), used, release, timeout)
+	case c.openReports <- struct{}{}:
+		_, failure := t.exchange(ctx, e, used, report, timeout)
 		t.pool.put(used)
-		<-l.client.openReports
+		<-c.openReports
+		return failure == nil || !failure.temporary()
 	case <-ctx.Done():
+		return false
 	}
+}
+
+// expireWithReport lets the lease of work that has panicked expire, and tells the cluster why. The application may be
+// about to exit, so this waits for the response, but only for a small part of the time that the lease has left.
+func (l *Lease) expireWithReport() {
+	wait := min(maxReportWait, l.hold.remaining(now())/4)
+	l.expire()
+	chosen := l.decideReport()
+	if chosen.cause == "" || l.releases.Load() > 0 || !l.client.beginTask() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(l.client.open, l.client.transport.timeout)
+	go func() {
+		defer l.client.tasks.Done()
+		defer cancel()
+		body := object{"token": l.token, "report": chosen.json()}
+		report := &call{
+			request: func() (string, object) { return l.path + "/report", body },
+			read:    func(*message) (bool, *Error) { return true, nil },
+		}
+		for failures := 0; ctx.Err() == nil; failures++ {
+			endpoints := l.client.transport.list()
+			if l.client.attemptReport(ctx, endpoints[failures%len(endpoints)], report) {
+				return
+			}
+			sleep(ctx, reportRetryDelay)
+		}
+	}()
+	sleep(ctx, wait)
 }

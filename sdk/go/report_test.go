@@ -23,6 +23,8 @@ const (
 	yieldResult   = `{"renewed":{"duration":"60s","yieldIn":"60s"}}`
 	noLeader      = `{"error":{"status":"UNAVAILABLE","details":[{"@type":"type.googleapis.com/google.rpc.ErrorInfo",` +
 		`"domain":"tenure.dev","reason":"NO_RAFT_LEADER"}]}}`
+	unknownCall = `{"error":{"status":"UNIMPLEMENTED","details":[{"@type":"type.googleapis.com/google.rpc.ErrorInfo",` +
+		`"domain":"tenure.dev","reason":"UNKNOWN_CALL"}]}}`
 )
 
 func lostResult(reason string) string { return `{"lost":{"reason":"` + reason + `"}}` }
@@ -37,6 +39,9 @@ type seenRelease struct {
 type mockReplica struct {
 	client   *Client
 	releases chan seenRelease
+	// reports gets the body of each report without a release. reportErrors has the responses to the next ones.
+	reports      chan string
+	reportErrors chan int
 
 	mutex          sync.Mutex
 	grants         int
@@ -46,6 +51,7 @@ type mockReplica struct {
 
 func newMockReplica(t *testing.T) *mockReplica {
 	m := &mockReplica{releases: make(chan seenRelease, 16), renewal: renewedResult}
+	m.reports, m.reportErrors = make(chan string, 16), make(chan int, 16)
 	server := httptest.NewServer(m)
 	t.Cleanup(server.Close)
 	// With two URLs no release is hedged, so the requests can be counted.
@@ -58,6 +64,11 @@ func newMockReplica(t *testing.T) *mockReplica {
 func (m *mockReplica) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var body object
 	_ = json.NewDecoder(r.Body).Decode(&body)
+	if path.Base(r.URL.Path) == "report" {
+		m.reports <- string(must(json.Marshal(body)))
+		m.respondToReport(w, r)
+		return
+	}
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 	fields, fails := `"outcome":"RELEASED"`, false
@@ -76,6 +87,24 @@ func (m *mockReplica) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, noLeader, http.StatusServiceUnavailable)
 	} else {
 		fmt.Fprintf(w, `{"header":{},%s}`, fields)
+	}
+}
+
+// respondToReport takes the next HTTP status of reportErrors, if there is one.
+func (m *mockReplica) respondToReport(w http.ResponseWriter, r *http.Request) {
+	status := http.StatusOK
+	if len(m.reportErrors) > 0 {
+		status = <-m.reportErrors
+	}
+	switch status {
+	case http.StatusNotFound:
+		http.Error(w, unknownCall, status)
+	case http.StatusServiceUnavailable:
+		http.Error(w, noLeader, status)
+	case http.StatusRequestTimeout:
+		<-r.Context().Done()
+	default:
+		fmt.Fprint(w, `{"header":{}}`)
 	}
 }
 
@@ -316,4 +345,46 @@ func TestAHeartbeatReportsItsPauseAfterItHasTheLeaseAgain(t *testing.T) {
 	release := <-m.releases
 	equal(t, []any{release.body, release.grants}, []any{`{"token":1}`, 2})
 	equal(t, strings.HasPrefix(release.header, "cause=PAUSED&"), true)
+}
+
+func TestAReportWithoutAReleaseHasTheTimesOfTheAPI(t *testing.T) {
+	paused := holderReport{cause: "PAUSED", duration: 9800 * time.Millisecond, stopTime: time.UnixMilli(1799080000123)}
+	want := `{"cause":"PAUSED","duration":"9.800s","stopTime":"2027-01-04T16:26:40.123Z"}`
+	equal(t, string(must(json.Marshal(paused.json()))), want)
+}
+
+func TestAPanicIsReportedWithoutARelease(t *testing.T) {
+	const atOnce = maxReportWait * 9 / 10
+	limits := map[int]time.Duration{
+		http.StatusOK: atOnce, http.StatusNotFound: atOnce, http.StatusRequestTimeout: 3 * maxReportWait,
+	}
+	for status, limit := range limits {
+		m := newMockReplica(t)
+		m.reportErrors <- status
+		var failed time.Time
+		err := m.client.Election("a", long).RunUntil(t.Context(), func(context.Context, *Term) error {
+			failed = time.Now()
+			panic("secret")
+		})
+		check(m.client.Close())
+		equal(t, time.Since(failed) < limit, true)
+		equal(t, strings.Contains(err.Error(), "panic: secret"), true)
+		equal(t, [2]int{len(m.reports), len(m.releases)}, [2]int{1, 0})
+		equal(t, <-m.reports, `{"report":{"cause":"FAILED","message":"panic"},"token":1}`)
+	}
+}
+
+func TestAReportIsRetriedUntilAReplicaRejectsIt(t *testing.T) {
+	m := newMockReplica(t)
+	m.reportErrors <- http.StatusServiceUnavailable
+	m.reportErrors <- http.StatusNotFound
+	_ = m.client.Election("a", long).RunUntil(t.Context(), func(_ context.Context, term *Term) error {
+		noticeLoss(term.work.lease, time.Hour)
+		panic("secret")
+	})
+	for range 2 {
+		equal(t, strings.Contains(<-m.reports, `"cause":"PAUSED"`), true)
+	}
+	time.Sleep(2 * reportRetryDelay)
+	equal(t, len(m.reports), 0)
 }

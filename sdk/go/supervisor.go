@@ -55,6 +55,9 @@ func (s *supervisor) run(work func(context.Context, *Term) error) (afterTerm, er
 	s.lease.hold.note(func(f *reportFacts) { f.stopCause = stopCauses[s.policy.reason] })
 	if action.then == thenStillRunning {
 		s.work.givenUpAt.Store(int64(now()))
+	} else if result.isFatal {
+		s.lease.hold.noteOutcome("FAILED", "panic")
+		s.lease.expireWithReport()
 	} else if result.err == nil {
 		s.lease.noteSuccess()
 		s.lease.hold.noteOutcome("FINISHED", "")
