@@ -3,7 +3,7 @@ import { now } from './clock.js';
 import { misuse, ofNewCall, rejectionOf, TenureError } from './errors.js';
 import { renewCall } from './keeper.js';
 import { ABORTABLE, checkOptions, dueTimeOf, RELEASE } from './options.js';
-import { reporters } from './report.js';
+import { jsonOf, reporters } from './report.js';
 import { checkResult, report, results, SUCCESS } from './result.js';
 import { checkedBy, delayed, link, unlessAborted } from './signals.js';
 import { first } from './transport.js';
@@ -16,6 +16,8 @@ const RELEASE_GRACE_MS = 2000;
 const HURRIED_ATTEMPT_TIMEOUT_MS = 600;
 /** A short time, because the program waits to be told of the loss. */
 const LOST_RELEASE_TIMEOUT_MS = 1000;
+/** The longest time that failed work waits for its report. */
+const MAX_REPORT_WAIT_MS = 500;
 
 const isRefusal = (error) => ['misuse', 'refused'].includes(error?.kind);
 
@@ -209,10 +211,25 @@ export class Lease {
     return lease.#track(lease.#sendRelease(lease.#releaseCall(signal)));
   }
 
-  /** Ends the hold here and tells nobody, so that parts of failed work have until its deadline to stop. */
-  static leaveToExpire(lease) {
+  /**
+   * Ends the hold without a release, so that parts of failed work have until its deadline to stop, and reports why.
+   * The application may be about to exit, so this waits for the response, but for a small part of the lease at most.
+   */
+  static async leaveToExpire(lease) {
     lease.#hold.hasWorkEnded = true;
+    const waitMs = Math.floor(Math.min(MAX_REPORT_WAIT_MS, lease.remainingMs() / 4));
     if (lease.remainingMs() > 0) lease.#hold.end('WORK_FAILED');
+    const header = lease.#releaseCall().report;
+    // Nothing was released, so RELEASED would be wrong.
+    if (!header || header === 'cause=RELEASED' || lease.#releases > 0) return;
+    const body = { token: lease.token, report: jsonOf(header) };
+    const sent = lease.#transport.keepTrying({ path: () => `${lease.#path}/report`, body, isBackground: true });
+    if (waitMs === 0) return;
+    await new Promise((resolve) => {
+      // This timer keeps the process alive, and the request does not.
+      const timer = setTimeout(resolve, waitMs);
+      sent.then(() => resolve(clearTimeout(timer)));
+    });
   }
 
   /** Repeats a release in the background, unless this failure of it is a refusal. */

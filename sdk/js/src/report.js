@@ -32,6 +32,17 @@ export function headerOf({ cause, message, durationMs, stopTimeMs }) {
 }
 
 /**
+ * Returns the report in a header as a message of the API.
+ * @param {string} header
+ */
+export function jsonOf(header) {
+  const { duration_ms: duration, stop_time_ms: stopTime, ...fields } = Object.fromEntries(new URLSearchParams(header));
+  if (duration) fields.duration = `${Number(duration) / 1000}s`;
+  if (stopTime) fields.stopTime = new Date(Number(stopTime)).toISOString();
+  return fields;
+}
+
+/**
  * Tells why no renewal succeeded in time, for how long, and when the holder stopped. All SDKs implement this rule, and
  * sdk-tests/reports.json has its cases.
  * @param {number} due

@@ -28,6 +28,11 @@ export function checkResult(result) {
   return { failed, code, message: Buffer.from(message.slice(0, MAX_MESSAGE_LENGTH)).toString() };
 }
 
+/** @param {unknown} thrown */
+export function typeOf(thrown) {
+  return thrown instanceof DOMException ? thrown.name : String(Object(thrown).constructor?.name);
+}
+
 /**
  * Makes an exception the failure of a hold, unless the work was asked to stop. A timeout is no such request. The failure
  * names only the type of the exception, whose text may have secrets.
@@ -40,8 +45,7 @@ export function noteException(lease, thrown, signal) {
   const isTimeout = [signal.reason, error.cause].some((cause) => cause?.name === 'TimeoutError');
   const wasStopped = (signal.aborted || error.name === 'AbortError') && !isTimeout;
   if (wasStopped || results.get(lease)?.failed) return;
-  const type = error instanceof DOMException ? error.name : error.constructor?.name;
-  const message = isTimeout ? 'TimeoutError' : String(type);
+  const message = isTimeout ? 'TimeoutError' : typeOf(error);
   lease.setResult({ failed: true, message });
   reporterOf(lease).failure = message;
 }

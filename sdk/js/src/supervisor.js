@@ -4,6 +4,7 @@ import { MAX_SLEEP_MS, now } from './clock.js';
 import { LeaseLostError } from './errors.js';
 import { Lease, resign } from './lease.js';
 import { STOP_CAUSES } from './report.js';
+import { typeOf } from './result.js';
 import { checkedBy } from './signals.js';
 import { TermPolicy } from './term-policy.js';
 import { described, quoted, warn } from './warnings.js';
@@ -142,7 +143,8 @@ export class Supervisor {
     if (end.next !== 'fail' && this.#outcome?.result === 'error') {
       warn(`the cancelled work of the leader of ${quoted(lease.name)} has failed: ${described(this.#outcome.error)}`);
     }
-    let resigning;
+    let ending;
+    hold.reporter.stopCause = STOP_CAUSES[this.#policy.reason];
     if (end.next === 'still_running') {
       hold.end('STILL_RUNNING');
       // The work is overdue from now on.
@@ -152,15 +154,15 @@ export class Supervisor {
         const advice = 'for a quick handover, catch the abort and return when all work has stopped';
         warn(`the work of the leader of ${quoted(lease.name)} has rejected, so its lease expires: ${advice}`);
       }
-      Lease.leaveToExpire(lease);
+      if (this.#outcome?.result === 'error') hold.reporter.failure = typeOf(this.#outcome.error);
+      ending = Lease.leaveToExpire(lease);
     } else {
-      hold.reporter.stopCause = STOP_CAUSES[this.#policy.reason];
       hold.reporter.noteWork(true);
       Lease.noteSuccess(lease);
-      resigning = resign(lease);
+      ending = resign(lease);
     }
     // Parts of the work that were not awaited must stop too.
     this.#cancel.abort(hold.signal.reason);
-    await resigning;
+    await ending;
   }
 }

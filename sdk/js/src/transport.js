@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import { describe, isAboutOwnCertificate, wrongSetting } from './causes.js';
 import { now } from './clock.js';
 import { Discovery } from './discovery.js';
@@ -19,6 +20,8 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
 const PROBE_TIMEOUT_MS = 2000;
 /** Limits the concurrent release hedges of a client, because each opens a connection. */
 const MAX_RELEASE_HEDGES = 32;
+/** The pause between attempts to send a report without a release. */
+const REPORT_RETRY_DELAY_MS = 500;
 /** A linearizable read that every caller may make. The lease does not have to exist. */
 const PROBE_PATH = '/v1/namespaces/tenure-system/leases/probe';
 /** The time for the end of a response after its last message. Only then is a connection reused. */
@@ -77,11 +80,13 @@ export class Transport {
   #discovery;
   #openHedges = 0;
   #reports = new Turns();
+  #closed = new AbortController();
   #outage = new Outage();
   #preparation;
 
   constructor(config) {
     this.#config = config;
+    setMaxListeners(0, this.#closed.signal);
     this.order = new Order(config.urls.map((url) => new Endpoint(url, config.certificates)), () => this.pool.prune());
     const ask = (endpoint, path) => {
       // A holder needs no second connection for this.
@@ -102,6 +107,7 @@ export class Transport {
   }
 
   close() {
+    this.#closed.abort();
     clearTimeout(this.#preparation);
     this.#discovery = undefined;
     this.pool.close();
@@ -115,11 +121,30 @@ export class Transport {
     return first(this.run({ path: () => path, body, isRelease: true }));
   }
 
-  /** Makes one attempt to deliver a report. Its failure is not logged, and has no effect on other calls. */
-  async tryOnce(call) {
+  /**
+   * Makes one attempt to deliver a report, and tells whether a replica has accepted or rejected it. Its failure is not
+   * logged, and has no effect on other calls.
+   */
+  async tryOnce(call, endpoint = this.order.current) {
     const timeoutMs = Math.min(ATTEMPT_TIMEOUT_MS, this.#config.timeoutMs);
-    const send = () => first(this.attempt(call, timeoutMs, { endpoint: this.order.current, isDetached: true }));
-    await this.#reports.take(send).catch(() => {});
+    const send = () => first(this.attempt(call, timeoutMs, { endpoint, isDetached: true }));
+    try {
+      await this.#reports.take(send);
+      return true;
+    } catch (error) {
+      return !isTemporary(error);
+    }
+  }
+
+  /** Retries a report silently, until a replica has accepted or rejected it, the timeout, or `close`. */
+  async keepTrying(call) {
+    const { signal } = this.#closed;
+    const deadline = now() + this.#config.timeoutMs;
+    for (let failures = 0; !signal.aborted && now() < deadline; failures++) {
+      const { endpoints } = this.order;
+      if (await this.tryOnce({ ...call, signal }, endpoints[failures % endpoints.length])) return;
+      await sleep(REPORT_RETRY_DELAY_MS, signal, { ref: false }).catch(() => {});
+    }
   }
 
   /** Yields the messages of a call, and repeats it until it is refused or has had no answer for the timeout. */

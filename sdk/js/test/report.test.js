@@ -5,10 +5,11 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { Client } from '../index.js';
 import { Keeper } from '../src/keeper.js';
 import { Lease } from '../src/lease.js';
-import { headerOf, missedDeadline } from '../src/report.js';
+import { headerOf, jsonOf, missedDeadline } from '../src/report.js';
 import { until } from './support.js';
 
 const LONG = { durationMs: 60_000 };
@@ -16,21 +17,27 @@ const YIELD = { renewed: { duration: '60s', yieldIn: '60s' } };
 const lost = (reason) => ({ lost: { reason } });
 const info = { '@type': 'type.googleapis.com/google.rpc.ErrorInfo', domain: 'tenure.dev', reason: 'NO_RAFT_LEADER' };
 const NO_LEADER = { error: { status: 'UNAVAILABLE', message: 'no leader', details: [info] } };
+const UNKNOWN_CALL = {
+  error: { status: 'UNIMPLEMENTED', message: 'unknown', details: [{ ...info, reason: 'UNKNOWN_CALL' }] },
+};
+const SILENCE = {};
 
 /** Starts a replica that grants every request, and its client. */
 async function mock(t) {
-  const replica = { grants: 0, releases: [], errors: [] };
+  const replica = { grants: 0, releases: [], reports: [], errors: [] };
   const respond = (route, body, header) => {
     if (route === 'acquire' && body.holder === 'denied') return { denied: { lease: {} } };
     if (route === 'acquire') return { granted: { lease: { token: String(++replica.grants), dueTime: body.dueTime } } };
     if (route === 'renew') return replica.renewal === NO_LEADER ? NO_LEADER : { results: [replica.renewal] };
     if (route === 'release' && body.token) replica.releases.push({ body, header, grants: replica.grants });
+    if (route === 'report') replica.reports.push(body);
     return replica.errors.pop() ?? { outcome: 'RELEASED' };
   };
   const server = createServer(async (request, response) => {
     const body = await json(request).catch(() => ({}));
     const message = respond(request.url.split('/').at(-1), body, request.headers['tenure-report']);
-    response.statusCode = message.error ? 503 : 200;
+    if (message === SILENCE) return;
+    if (message.error) response.statusCode = message === UNKNOWN_CALL ? 404 : 503;
     response.end(`${JSON.stringify(message.error ? message : { header: {}, ...message })}\n`);
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
@@ -221,4 +228,43 @@ test('a heartbeat reports its pause after it has the lease again', async (t) => 
   noticeLoss(3_600_000);
   const { body, grants } = await until(() => releases[0]);
   assert.deepEqual([body, grants, report().cause], [{ token: 1 }, 2, 'PAUSED']);
+});
+
+test('a report without a release has the times of the API', () => {
+  const header = headerOf({ cause: 'PAUSED', durationMs: 9800, stopTimeMs: 1799080000123 });
+  assert.deepEqual(jsonOf(header), { cause: 'PAUSED', duration: '9.8s', stopTime: '2027-01-04T16:26:40.123Z' });
+});
+
+for (const [name, response] of Object.entries({ known: undefined, unknown: UNKNOWN_CALL, silent: SILENCE })) {
+  test(`work that throws is reported without a release: the call is ${name}`, async (t) => {
+    const { client, errors, releases, reports } = await mock(t);
+    const error = new RangeError('secret');
+    let failed;
+    const work = () => {
+      errors.push(response);
+      failed = performance.now();
+      throw error;
+    };
+    await assert.rejects(client.election('a', LONG).runUntil(new AbortController().signal, work), error);
+    await client.close();
+    assert.ok(performance.now() - failed < (response === SILENCE ? 2000 : 450));
+    assert.deepEqual([reports, releases], [[{ token: 1, report: { cause: 'FAILED', message: 'RangeError' } }], []]);
+  });
+}
+
+test('a report is retried until a replica rejects it', async (t) => {
+  const { client, errors, noticeLoss, reports } = await mock(t);
+  const shutdown = new AbortController();
+  const work = (term) => {
+    errors.push(UNKNOWN_CALL, NO_LEADER);
+    noticeLoss(3_600_000);
+    term.check();
+  };
+  await client.election('a', LONG).runUntil(shutdown.signal, work, { onStopped: () => shutdown.abort() });
+  await until(() => reports.length === 2);
+  await setTimeout(1000);
+  assert.deepEqual(
+    reports.map(({ report }) => report.cause),
+    ['PAUSED', 'PAUSED'],
+  );
 });
