@@ -282,10 +282,8 @@ public final class Client implements AutoCloseable {
             end(report);
         };
         Runnable send = () -> {
-            try (var attempt = new Attempt(report, transport.current(), Attempt.Role.PROBE)) {
-                attempt.next(Math.min(Lease.RELEASE_GRACE, transport.timeout));
-            } catch (TenureException | InterruptedException failure) {
-                // The cluster explains the end of the hold without the report.
+            try {
+                attemptReport(report, transport.current());
             } finally {
                 finish.run();
             }
@@ -293,6 +291,49 @@ public final class Client implements AutoCloseable {
         acquires.add(report);
         if (!Threads.tryStart(send)) {
             finish.run();
+        }
+    }
+
+    /** Retries a report silently on another thread, until a replica has accepted or rejected it, or the timeout. */
+    CompletableFuture<Void> keepTrying(Call report) {
+        var ended = new CompletableFuture<Void>();
+        long deadline = Clock.now() + transport.timeout;
+        Runnable finish = () -> {
+            openReports.release();
+            ended.complete(null);
+        };
+        Runnable send = () -> {
+            try {
+                for (int failures = 0; !closed && Clock.now() < deadline; failures++) {
+                    List<Endpoint> endpoints = transport.endpoints();
+                    if (attemptReport(report, endpoints.get(failures % endpoints.size()))) {
+                        return;
+                    }
+                    Waits.pause(Report.RETRY_DELAY);
+                }
+            } catch (OutOfMemoryError full) {
+                // The cluster explains the end of the hold without the report.
+            } finally {
+                finish.run();
+            }
+        };
+        if (!openReports.tryAcquire()) {
+            ended.complete(null);
+        } else if (!Threads.tryStart(send)) {
+            finish.run();
+        }
+        return ended;
+    }
+
+    /** Makes one silent attempt, and returns false if another may succeed. */
+    private boolean attemptReport(Call report, Endpoint endpoint) {
+        try (var attempt = new Attempt(report, endpoint, Attempt.Role.PROBE)) {
+            attempt.next(Math.min(Lease.RELEASE_GRACE, transport.timeout));
+            return true;
+        } catch (TenureException failure) {
+            return !failure.isTemporary();
+        } catch (InterruptedException stop) {
+            return true;
         }
     }
 

@@ -88,6 +88,30 @@ public final class Lease implements AutoCloseable {
         }
     }
 
+    /**
+     * Tells the cluster why the lease is left to expire. The application may be about to exit, so this waits for the
+     * response, but only for a small part of the time that the lease has left.
+     */
+    private void reportWithoutRelease() {
+        if (!hold.report.isDueWithoutRelease || releasesPrepared.get() > 0) {
+            return;
+        }
+        hold.report.isDueWithoutRelease = false;
+        try {
+            long now = Clock.now();
+            long left = hold.isLost() ? 0 : hold.deadline() - hold.terms.stopBefore() - now;
+            String header = hold.report.header(hold, result, client.isClosed());
+            // Nothing was released, so RELEASED would be wrong.
+            if (!header.isEmpty() && !header.equals(Report.encode("RELEASED", null))) {
+                var body = Map.of("token", hold.token, "report", Report.json(header));
+                var sent = client.keepTrying(new Call(client.transport, () -> request.path() + "/report", body));
+                Waits.until(sent::isDone, now + Math.min(Report.MAX_WAIT, left / 4));
+            }
+        } catch (OutOfMemoryError full) {
+            // The failure of the work matters more than its report.
+        }
+    }
+
     private LeaseLostException loss() {
         var loss = new LeaseLostException(hold.ended.join(), hold.failure);
         loss.hold = hold;
@@ -278,6 +302,7 @@ public final class Lease implements AutoCloseable {
         } catch (Exception | Error failure) {
             if (!releaseOnError) {
                 mustExpire = true;
+                hold.report.isDueWithoutRelease = !(failure instanceof OutOfMemoryError);
             }
             throw failure;
         }
@@ -449,6 +474,7 @@ public final class Lease implements AutoCloseable {
         try {
             if (mustExpire) {
                 expire();
+                reportWithoutRelease();
                 flushLossWarning();
             } else {
                 // A lost lease gets little time, because the program waits to be told of the loss.

@@ -1,10 +1,14 @@
 package dev.tenure;
 
+import java.net.URLDecoder;
 import java.net.URLEncoder;
 import java.nio.ByteBuffer;
 import java.nio.CharBuffer;
 import java.nio.charset.CodingErrorAction;
 import java.nio.charset.StandardCharsets;
+import java.time.Instant;
+import java.util.LinkedHashMap;
+import java.util.Map;
 
 /**
  * Collects the facts for the holder report of one hold, which tells the cluster with each release why the holder
@@ -19,6 +23,10 @@ final class Report {
     static final String RECLAIMED = "RECLAIMED";
     /** The limit of the concurrent report-only releases of a client, because each takes a thread and a connection. */
     static final int MAX_OPEN = 32;
+    /** The longest time that failed work waits for its report. */
+    static final long MAX_WAIT = 500 * Clock.MILLISECOND;
+    /** The pause between attempts to send a report without a release. */
+    static final long RETRY_DELAY = 500 * Clock.MILLISECOND;
     private static final int MAX_MESSAGE_BYTES = 256;
     /** A holder that notices its loss later than this was paused. */
     private static final long MAX_LATENESS = Clock.SECOND;
@@ -41,6 +49,8 @@ final class Report {
     volatile TermPolicy.Reason stopReason;
     /** The type of the exception with which the work failed, or null. */
     volatile Class<?> failure;
+    /** True if the lease is left to expire because of how its work ended, and the cluster is still to be told. */
+    volatile boolean isDueWithoutRelease;
     volatile boolean isShuttingDown;
     volatile boolean hasFinished;
     private volatile String header;
@@ -69,6 +79,21 @@ final class Report {
                 .encode(CharBuffer.wrap(message), bytes, true);
         var cut = new String(bytes.array(), 0, bytes.position(), StandardCharsets.UTF_8);
         return "cause=" + cause + "&message=" + URLEncoder.encode(cut, StandardCharsets.UTF_8);
+    }
+
+    /** Returns the report in a header as a message of the API. */
+    static Map<String, String> json(String header) {
+        var fields = new LinkedHashMap<String, String>();
+        for (String field : header.split("&")) {
+            String[] parts = field.split("=", 2);
+            String value = URLDecoder.decode(parts[1], StandardCharsets.UTF_8);
+            switch (parts[0]) {
+                case "duration_ms" -> fields.put("duration", Json.seconds(Long.parseLong(value) * Clock.MILLISECOND));
+                case "stop_time_ms" -> fields.put("stopTime", Instant.ofEpochMilli(Long.parseLong(value)).toString());
+                default -> fields.put(parts[0], value);
+            }
+        }
+        return fields;
     }
 
     /** Returns the header of a hold that has ended, which is empty if there is no report. The first call decides it. */

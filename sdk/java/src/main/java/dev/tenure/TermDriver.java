@@ -192,6 +192,10 @@ final class TermDriver {
         } else if (!policy.releases()) {
             boolean wasHeld = lease.hold.remaining(Clock.now()) > 0;
             lease.expire();
+            lease.hold.report.isDueWithoutRelease = !(thrown instanceof OutOfMemoryError);
+            if (policy.reason() == TermPolicy.Reason.NONE && thrown != null) {
+                lease.hold.report.failure = thrown.getClass();
+            }
             if (wasHeld && thrown instanceof InterruptedException) {
                 Log.warn("the work of the election " + Json.write(lease.name()) + " threw InterruptedException, so its"
                         + " lease expires; for a quick handover, catch it and return when all work has stopped");

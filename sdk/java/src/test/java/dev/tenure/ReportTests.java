@@ -17,7 +17,9 @@ import java.util.Objects;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** Checks the holder report of each release, as a mock replica sees it. */
 final class ReportTests {
@@ -25,6 +27,10 @@ final class ReportTests {
     private static final String NO_LEADER = "{\"error\":{\"status\":\"UNAVAILABLE\",\"details\":[{\"@type\":"
             + "\"type.googleapis.com/google.rpc.ErrorInfo\",\"domain\":\"tenure.dev\","
             + "\"reason\":\"NO_RAFT_LEADER\"}]}}";
+    private static final String UNKNOWN_CALL =
+            NO_LEADER.replace("UNAVAILABLE", "UNIMPLEMENTED").replace("NO_RAFT_LEADER", "UNKNOWN_CALL");
+    private static final String ACCEPTED = "{\"header\":{}}\n";
+    private static final String SILENCE = "";
     private static final long HOUR = 3600 * Clock.SECOND;
 
     /** A release, and the number of grants before it. */
@@ -34,6 +40,9 @@ final class ReportTests {
     private static final class Replica {
         final Client client;
         final BlockingQueue<Release> releases = new LinkedBlockingQueue<>();
+        /** The bodies of the reports without a release, and the responses to the next ones. */
+        final BlockingQueue<String> reports = new LinkedBlockingQueue<>();
+        final BlockingQueue<String> reportResponses = new LinkedBlockingQueue<>();
         final AtomicBoolean failsNextRelease = new AtomicBoolean();
         private volatile String renewal = "{\"renewed\":{\"duration\":\"60s\"}}";
         private int grants;
@@ -54,7 +63,11 @@ final class ReportTests {
             var body = new String(exchange.getRequestBody().readAllBytes(), StandardCharsets.UTF_8);
             String fields = "\"outcome\":\"RELEASED\"";
             boolean isError = false;
-            if (path.endsWith("/acquire")) {
+            if (path.endsWith("/report")) {
+                reports.add(body);
+                send(exchange, Objects.requireNonNullElse(reportResponses.poll(), ACCEPTED));
+                return;
+            } else if (path.endsWith("/acquire")) {
                 fields = body.contains("denied") ? "\"denied\":{\"lease\":{}}"
                         : "\"granted\":{\"lease\":{\"token\":\"" + ++grants + "\"}}";
             } else if (path.endsWith("/renew")) {
@@ -65,8 +78,15 @@ final class ReportTests {
                 releases.add(new Release(body, Objects.requireNonNullElse(header, "none"), grants));
                 isError = failsNextRelease.getAndSet(false);
             }
-            String text = isError ? NO_LEADER : "{\"header\":{}," + fields + "}\n";
-            exchange.sendResponseHeaders(isError ? 503 : 200, text.length());
+            send(exchange, isError ? NO_LEADER : "{\"header\":{}," + fields + "}\n");
+        }
+
+        private static void send(HttpExchange exchange, String text) throws IOException {
+            if (text.equals(SILENCE)) {
+                return;
+            }
+            int status = Map.of(NO_LEADER, 503, UNKNOWN_CALL, 404).getOrDefault(text, 200);
+            exchange.sendResponseHeaders(status, text.length());
             exchange.getResponseBody().write(text.getBytes(StandardCharsets.UTF_8));
             exchange.close();
         }
@@ -206,6 +226,59 @@ final class ReportTests {
             });
             equal(replica.header().split("&")[0], "cause=" + cause);
         }
+    }
+
+    public static void reportsWithoutAReleaseHaveTheTimesOfTheApi() {
+        equal(Report.json("cause=PAUSED&duration_ms=9800&stop_time_ms=1799080000123"),
+                Map.of("cause", "PAUSED", "duration", "9.800000000s", "stopTime", "2027-01-04T16:26:40.123Z"));
+    }
+
+    public static void reportsOfWorkThatThrowsAreSentWithoutARelease() throws Exception {
+        for (String response : List.of(ACCEPTED, UNKNOWN_CALL, SILENCE)) {
+            var replica = new Replica();
+            replica.reportResponses.add(response);
+            var failed = new AtomicLong();
+            fails(IllegalStateException.class, () -> replica.lease().election().runUntil(new CompletableFuture<>(),
+                    term -> {
+                        failed.set(Clock.now());
+                        throw new IllegalStateException("secret");
+                    }));
+            replica.client.close();
+            // The first call also loads classes.
+            long limit = response.equals(UNKNOWN_CALL) ? Report.MAX_WAIT * 9 / 10 : 3 * Report.MAX_WAIT;
+            equal(Clock.now() - failed.get() < limit, true);
+            Json report = Json.parse(Support.next(replica.reports)).get("report");
+            equal(List.of(report.text("cause"), report.text("message")),
+                    List.of("FAILED", "java.lang.IllegalStateException"));
+            equal(replica.reports.size() + replica.releases.size(), 0);
+        }
+    }
+
+    public static void reportsAreLeftOutForWorkWithoutMemory() throws Exception {
+        var replica = new Replica();
+        var shutdown = new CompletableFuture<Void>();
+        try {
+            replica.lease().election().onStopped(() -> shutdown.complete(null)).runUntil(shutdown, term -> {
+                throw new OutOfMemoryError();
+            });
+        } catch (OutOfMemoryError expected) {
+            // The error of the work ends the call.
+        }
+        equal(replica.reports.size(), 0);
+    }
+
+    public static void reportsAreRetriedUntilAReplicaRejectsThem() throws Exception {
+        var replica = new Replica();
+        replica.reportResponses.addAll(List.of(NO_LEADER, UNKNOWN_CALL));
+        var shutdown = new CompletableFuture<Void>();
+        replica.lease().election().onStopped(() -> shutdown.complete(null)).runUntil(shutdown, term -> {
+            replica.noticeLoss(HOUR);
+            throw new IllegalStateException("secret");
+        });
+        for (int attempt = 0; attempt < 2; attempt++) {
+            equal(Json.parse(Support.next(replica.reports)).get("report").text("cause"), "PAUSED");
+        }
+        equal(replica.reports.poll(1, TimeUnit.SECONDS), null);
     }
 
     public static void reportsOfAStoppedHeartbeatAndAClosedClientAreShutdowns() throws Exception {
