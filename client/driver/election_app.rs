@@ -55,6 +55,13 @@ fn main() -> Result<(), Box<dyn Error>> {
             return Ok(observe(&app.election, calls == Some("released")).await?);
         }
         let mut terminate = signal(SignalKind::terminate())?;
+        if fault == "heartbeat" {
+            let heartbeat = app.client.heartbeat(name).duration(duration).start()?;
+            terminate.recv().await;
+            heartbeat.stop().await?;
+            println!("shut down");
+            return Ok(());
+        }
         println!("campaigning");
         let shutdown = async {
             terminate.recv().await;

@@ -1,4 +1,5 @@
 // The application of the election matrix. sdk-tests/README.md describes its arguments and its log.
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 import { Client, LeaseLostError } from '../index.js';
@@ -108,6 +109,16 @@ async function runUntil(signal) {
   });
 }
 
+/** @param {AbortSignal} signal */
+async function beat(signal) {
+  const heartbeat = client.heartbeat(name, { durationMs });
+  // Neither a listener nor a heartbeat has to keep the process alive.
+  const timer = setInterval(() => {}, durationMs);
+  await once(signal, 'abort');
+  clearInterval(timer);
+  await heartbeat.stop();
+}
+
 const client = new Client({ urls: urls.split(',') });
 const shutdown = new AbortController();
 let closing;
@@ -115,9 +126,10 @@ process.on('SIGTERM', () => {
   if (fault === 'close') closing = client.close();
   else shutdown.abort();
 });
-console.log(fault === 'observe' ? 'observing' : 'campaigning');
+if (fault !== 'heartbeat') console.log(fault === 'observe' ? 'observing' : 'campaigning');
 try {
-  await (calls || fault === 'observe' ? runOlder : runUntil)(shutdown.signal);
+  if (fault === 'heartbeat') await beat(shutdown.signal);
+  else await (calls || fault === 'observe' ? runOlder : runUntil)(shutdown.signal);
 } finally {
   await (closing ?? client.close());
   await background;

@@ -243,6 +243,10 @@ def main() -> None:
             signal.signal(signal.SIGTERM, lambda *_: sys.exit(0) if CALLS or FAULT == "observe" else shutdown.set())
         if FAULT == "observe":
             return observe(client.election(NAME).observe())
+        if FAULT == "heartbeat":
+            with client.heartbeat(NAME, duration=DURATION):
+                shutdown.wait()
+            return
         say("campaigning")
         while CALLS:
             with suppress(tenure.LeaseLost):
@@ -267,6 +271,10 @@ async def async_main() -> None:
             loop.add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel if is_cancelled else shutdown.set)
         if FAULT == "observe":
             return await async_observe(client.election(NAME).observe())
+        if FAULT == "heartbeat":
+            async with client.heartbeat(NAME, duration=DURATION):
+                await shutdown.wait()
+            return
         say("campaigning")
         while CALLS:
             with suppress(tenure.LeaseLost):

@@ -23,6 +23,9 @@ var step = 10 * time.Millisecond
 // runUntil runs the election with the new call. It is nil in a build with an SDK that lacks that call.
 var runUntil func(ctx context.Context, a *app, election *tenure.Election) error
 
+// sendHeartbeats runs a heartbeat until ctx ends. It is nil in the same builds as runUntil.
+var sendHeartbeats func(ctx context.Context, client *tenure.Client, node string, duration time.Duration) error
+
 type app struct {
 	fault    string
 	duration time.Duration
@@ -166,6 +169,11 @@ func (a *app) run(client *tenure.Client, election *tenure.Election, calls string
 			return err
 		}
 		return nil
+	}
+	if a.fault == "heartbeat" && sendHeartbeats == nil {
+		return errors.New("this SDK has no heartbeats")
+	} else if a.fault == "heartbeat" {
+		return sendHeartbeats(ctx, client, os.Args[2], a.duration)
 	}
 	if a.fault == "close" {
 		a.background.Add(1)

@@ -11,7 +11,16 @@ import (
 	tenure "tenure.dev/sdk/go"
 )
 
-func init() { runUntil = leadUntilShutdown }
+func init() { runUntil, sendHeartbeats = leadUntilShutdown, beatUntilShutdown }
+
+func beatUntilShutdown(ctx context.Context, client *tenure.Client, node string, duration time.Duration) error {
+	heartbeat, err := client.Heartbeat(node, tenure.HeartbeatOptions{Duration: duration})
+	if err != nil {
+		return err
+	}
+	<-ctx.Done()
+	return heartbeat.Stop()
+}
 
 func leadUntilShutdown(ctx context.Context, a *app, election *tenure.Election) error {
 	a.slowStop = a.duration / 4

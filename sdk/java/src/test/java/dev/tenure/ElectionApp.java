@@ -17,6 +17,12 @@ final class ElectionApp {
     interface Candidate {
         void run(LeaseBuilder builder, String fault, Duration duration, CompletableFuture<Void> signal)
                 throws Exception;
+
+        /** Sends the heartbeats of a node until the signal. */
+        default void beat(Client client, String node, Duration duration, CompletableFuture<Void> signal)
+                throws Exception {
+            throw new UnsupportedOperationException("the older calls have no heartbeats");
+        }
     }
 
     private ElectionApp() {}
@@ -28,6 +34,7 @@ final class ElectionApp {
                     "usage: election-app URLS NAME HOLDER DURATION_MS FAULT [older|released]");
         }
         String fault = args[4];
+        Duration duration = Duration.ofMillis(Long.parseLong(args[3]));
         var signal = new CompletableFuture<Void>();
         var exitCode = new CompletableFuture<Integer>();
         Client client = Client.builder().urls(args[0].split(",")).build();
@@ -49,8 +56,9 @@ final class ElectionApp {
             try (client) {
                 if (fault.equals("observe")) {
                     observe(client.lease(args[1]).election(), calls.equals("released"));
+                } else if (fault.equals("heartbeat")) {
+                    candidate(calls).beat(client, args[1], duration, signal);
                 } else {
-                    Duration duration = Duration.ofMillis(Long.parseLong(args[3]));
                     candidate(calls).run(client.lease(args[1]).holder(args[2]), fault, duration, signal);
                 }
             } catch (InterruptedException shutdown) {

@@ -33,6 +33,13 @@ final class RunUntilApp implements ElectionApp.Candidate {
         }
     }
 
+    @Override
+    public void beat(Client client, String node, Duration duration, CompletableFuture<Void> signal) throws Exception {
+        Heartbeat heartbeat = client.heartbeat(node).duration(duration).start();
+        signal.join();
+        heartbeat.stop();
+    }
+
     private static boolean leads(Election election, Term term, String fault, CompletableFuture<Void> signal) {
         if (fault.equals("stuck") && !isHealthy(election) && !signal.isDone()) {
             System.err.println("checkHealth has failed before the shutdown");
