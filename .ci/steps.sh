@@ -39,7 +39,7 @@ sdk-java    | side    | python3 javac ip                 | the SDK for Java
 sdk-go      | side    | venv ip                          | the SDK for Go
 sdk-js      | side    | python3 ip                       | the SDK for JavaScript
 example     | wait    |                                  | the tests of the example service
-elections   | wait    | venv ip nft javac node           | every SDK has one leader, despite faults of the application or a partitioned follower
+elections   | wait    | venv git ip nft javac node       | every SDK has one leader despite faults, and tenure why explains each change
 election-faults | wait | venv git ip nft javac node haproxy nginx | elections of every client, over every route, through every fault of the cluster
 stored-data | wait    |                                  | the data directories and backups of each release open whole
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
@@ -290,6 +290,7 @@ step_elections() {
     timeout 900 sdk-tests/elections.py --apps "$apps"
     timeout 900 sdk-tests/election_faults.py --apps "$apps" --route=direct \
         --client={rust,python,go,js,java,elect,exec} follower-partitioned
+    timeout 900 sdk-tests/endings.py --apps "$apps"
 }
 
 step_storage() { built storage; }

@@ -15,7 +15,11 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 RUST_APP = BIN_DIR / "examples/election-app"
 BUILD_TIMEOUT = 600
-RELEASE, RELEASE_COMMIT = "0.1.4", "63d6ffd743a5ac433b4d6978c10736b2e6686921"
+RELEASE = "0.1.4"
+RELEASE_COMMITS = {
+    "0.1.4": "63d6ffd743a5ac433b4d6978c10736b2e6686921",
+    "0.1.5": "4de87a1b55435ae31b852d4ec98520aa9f823a11",
+}
 SDKS = ("rust", "python", "go", "js", "java")
 CLIENTS = (*SDKS, "python-asyncio", "elect", "exec", "grpcio", *(f"{sdk}-{RELEASE}" for sdk in SDKS[1:]))
 
@@ -59,14 +63,14 @@ def _command(name: str, folder: Path) -> list[str | Path]:
         return [sys.executable, "-IS", HERE / "cli_app.py", BIN_DIR / "tenure", name]
     if name == "grpcio":
         return _grpcio(folder / name)
-    if variant == RELEASE:
-        return [build_sdk(sdk, folder / name, _release(folder / RELEASE))[sdk]]
+    if variant in RELEASE_COMMITS:
+        return [build_sdk(sdk, folder / name, _release(folder / variant, RELEASE_COMMITS[variant]))[sdk]]
     return [build_sdk(sdk, folder / sdk, ROOT)[name]]
 
 
-def _release(checkout: Path) -> Path:
+def _release(checkout: Path, commit: str) -> Path:
     if not checkout.exists():
-        _run("git", "-C", ROOT, "archive", "--output", f"{checkout}.tar", RELEASE_COMMIT, "sdk")
+        _run("git", "-C", ROOT, "archive", "--output", f"{checkout}.tar", commit, "sdk")
         checkout.mkdir()
         _run("tar", "-xf", f"{checkout}.tar", "-C", checkout)
     return checkout

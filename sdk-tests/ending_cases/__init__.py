@@ -1,0 +1,1 @@
+"""The parts of endings.py, which checks `tenure why` against endings that it causes."""
