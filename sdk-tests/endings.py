@@ -14,6 +14,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -26,12 +27,13 @@ from election_matrix.clients import RUST_APP  # noqa: E402
 from ending_cases.cases import CASES, Case  # noqa: E402
 from ending_cases.cell import Cell  # noqa: E402
 from ending_cases.clients import CLIENTS, TENURE, Client  # noqa: E402
+from ending_cases.leases import Leases  # noqa: E402
 from ending_cases.outage import MIN_LEASES_IN_GROUP, Outage  # noqa: E402
 from waiting import NotYet, WaitedInVain  # noqa: E402
 
 ERROR_LINES = 8
 # The number of applications that start at a time. More would starve those that already hold leases.
-STARTING = 4
+STARTING = 6
 FAILURES = (Failure, NotYet, WaitedInVain, OSError, subprocess.TimeoutExpired)
 
 
@@ -75,9 +77,26 @@ def play(cells: dict[Cell, Case], outage: Outage) -> dict[Cell, str]:
         finally:
             pool.shutdown(wait=False, cancel_futures=True)
 
-    for_each(lambda cell, case: cell.begin(is_relayed=case.is_relayed, has_standby=case.has_standby), STARTING)
-    for_each(lambda cell, case: case.mode == "panic" or cell.await_renewal(), len(cells))
-    for_each(lambda cell, case: case.play(cell, outage), len(cells))
+    def begin(cell: Cell, case: Case) -> None:
+        cell.begin(is_relayed=case.is_relayed)
+        # The work of an application fails as soon as it leads.
+        if case.mode == "panic":
+            cell.add_standby()
+
+    def settle(cell: Cell, case: Case) -> None:
+        # Without a standby so far, a holder that was starved by the start of the others has recovered its lease.
+        if case.mode != "panic":
+            cell.await_renewal()
+            if case.has_standby:
+                cell.add_standby()
+
+    def end(cell: Cell, case: Case) -> None:
+        time.sleep(case.delay)
+        case.play(cell, outage)
+
+    for_each(begin, STARTING)
+    for_each(settle, STARTING)
+    for_each(end, len(cells))
     return failures
 
 
@@ -112,11 +131,14 @@ def main() -> int:
         folder.mkdir(parents=True, exist_ok=True)
         clients = [Client.build(name, folder.resolve()) for name in args.client]
         # Without identity leases, no SDK discovers a way around its relay.
-        clusters = {name: stack.enter_context(Cluster(CALM, {"server_identity": False})) for name in ("main", "outage")}
+        settings: dict[str, object] = {"server_identity": False}
+        # A single replica cannot lose its quorum on a busy machine.
+        clusters = {"main": Cluster(ONE, settings), "outage": Cluster(CALM, settings)}
         if args.old_replica:
-            clusters["old"] = stack.enter_context(Cluster(ONE, program=args.old_replica))
+            clusters["old"] = Cluster(ONE, program=args.old_replica)
+        leases = {name: Leases(stack.enter_context(cluster)) for name, cluster in clusters.items()}
         grid = {
-            (name, client.name): Cell(name, client, CASES[name].mode, clusters[CASES[name].cluster], stack)
+            (name, client.name): Cell(name, client, CASES[name].mode, leases[CASES[name].cluster], stack)
             for name in args.cases
             for client in clients
             if client.reports or not CASES[name].needs_new_client

@@ -145,8 +145,9 @@ def old_replica(cell: Cell, _: Outage) -> None:
     """A replica that knows no reports must neither reject nor delay the release."""
     began = time.monotonic()
     cell.apps[0].send(signal.SIGTERM)
-    expect_equal(cell.await_successor().get("endReason"), "RELEASED", "the end reason")
+    cell.await_successor()
     expect(time.monotonic() - began < SLACK, f"the handover has taken {time.monotonic() - began:.1f} s")
+    expect_equal(cell.end_reason(), "RELEASED", "the end reason")
 
 
 class Case(NamedTuple):
@@ -156,6 +157,8 @@ class Case(NamedTuple):
     cluster: str = "main"
     mode: str = "none"
     is_relayed: bool = False
+    # The seconds before the fault. Quick cases wait, so that the bursts of work do not coincide.
+    delay: float = 0
 
     @property
     def has_standby(self) -> bool:
@@ -168,16 +171,16 @@ class Case(NamedTuple):
 
 
 CASES = {
-    "shutdown": Case(shutdown),
+    "shutdown": Case(shutdown, delay=2),
     "failed": Case(failed, mode="panic"),
-    "killed": Case(killed),
-    "paused": Case(paused),
-    "cut-off": Case(cut_off, is_relayed=True),
+    "killed": Case(killed, delay=9),
+    "paused": Case(paused, delay=1),
+    "cut-off": Case(cut_off, is_relayed=True, delay=7),
     "paused-long": Case(paused_long),
     "no-quorum": Case(no_quorum, "outage"),
     "node-no-quorum": Case(no_quorum, "outage", "heartbeat"),
-    "yielded": Case(yielded),
-    "revoked": Case(revoked),
-    "duplicate": Case(duplicate, mode="heartbeat"),
-    "old-replica": Case(old_replica, "old"),
+    "yielded": Case(yielded, delay=4),
+    "revoked": Case(revoked, delay=7),
+    "duplicate": Case(duplicate, mode="heartbeat", delay=13),
+    "old-replica": Case(old_replica, "old", delay=9),
 }

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 import signal
 import time
-import urllib.error
 from collections.abc import Callable
 from contextlib import ExitStack
 
@@ -13,12 +12,11 @@ from behaviour.checks import expect
 from behaviour.driver import Json
 from behaviour.relay import PORT, Relay
 from behaviour.rival import Rival
-from behaviour.world import Replica
-from cluster import Cluster
 from election_matrix.apps import PATIENCE, App
 from waiting import NotYet, until
 
 from .clients import Client
+from .leases import Leases
 from .why import VAGUE, Explanation, tenure
 
 POLL_INTERVAL = 0.5
@@ -29,7 +27,8 @@ SETTLING_TIME = 3
 class Cell:
     """The stack ends the cell's processes and relays."""
 
-    def __init__(self, case: str, client: Client, mode: str, cluster: Cluster, stack: ExitStack) -> None:
+    def __init__(self, case: str, client: Client, mode: str, leases: Leases, stack: ExitStack) -> None:
+        cluster = leases.cluster
         self.client, self.cluster, self.mode = client, cluster, mode
         self.name = f"{case}-{client.name}".replace(".", "-")
         self.folder = cluster.dir / self.name
@@ -38,19 +37,20 @@ class Cell:
         # The token of the period that the case ends, and the last explanation that was read.
         self.token, self.explanation = "", Explanation({}, "")
         self._addresses = [cluster.address(node, client.port) for node in cluster.nodes]
-        self._replica, self._stack = Replica(cluster.host, cluster.first_port), stack
+        self._leases, self._replica, self._stack = leases, leases.replica, stack
         self._relay: Relay | None = None
         self.folder.mkdir()
 
-    def begin(self, *, is_relayed: bool, has_standby: bool) -> None:
+    def begin(self, *, is_relayed: bool) -> None:
         """Starts the holder, and waits until it has been granted the lease."""
         if is_relayed:
-            self._relay = self._open_relay(1, self.client.port)
+            self._relay = self._open_relay(self.client.port)
             self._addresses = [f"{self._relay.host}:{PORT}"]
         self.start_app()
         self.token = until(lambda: self._lease().get("token"), "the lease is granted", PATIENCE)
-        if has_standby:
-            Rival(self._replica, self.name, "standby", {})
+
+    def add_standby(self) -> None:
+        Rival(self._replica, self.name, "standby", {})
 
     def start_app(self) -> None:
         command = self.client.command(self._addresses, self.name, self.mode, self.trigger)
@@ -58,19 +58,23 @@ class Cell:
         self._stack.callback(self.apps[-1].kill)
 
     def await_renewal(self) -> None:
-        """Waits for the proof that the holder has received its grant."""
+        """Waits for the proof that the holder has received its grant. After a loss so far, that is a later grant."""
 
         def is_renewed() -> bool:
             lease = self._lease()
-            expect(lease["token"] == self.token and lease["state"] == "HELD", "the lease has ended before its fault")
-            return bool(lease["renewTime"] != lease["acquireTime"])
+            self.token = lease["token"]
+            return bool(lease["state"] == "HELD" and lease["renewTime"] != lease["acquireTime"])
 
         until(is_renewed, "the lease is renewed", PATIENCE, POLL_INTERVAL)
 
-    def await_successor(self) -> Json:
-        """Waits for the next grant, and returns the period that has ended."""
+    def await_successor(self) -> None:
+        """Waits for the next grant."""
         until(lambda: self._lease()["token"] != self.token, "the lease is granted again", PATIENCE, POLL_INTERVAL)
-        return next((it for it in self._lease().get("recentHolds", []) if it["token"] == self.token), {})
+
+    def end_reason(self) -> str:
+        """Returns how an election's period has ended, as even an old replica knows it."""
+        holds = self._replica.lease(self.name).get("recentHolds", [])
+        return next((str(it["endReason"]) for it in holds if it["token"] == self.token), "")
 
     def pause(self, seconds: float) -> float:
         """Stops the holder's process, and returns for how long."""
@@ -84,9 +88,8 @@ class Cell:
         return self._disturb(seconds, relay.freeze, lambda: relay.open(self._replica.address(self.client.port)))
 
     def request(self, *arguments: str) -> str:
-        """Runs a command at a Raft follower, from an address of its own, and returns that address."""
-        leader = self.cluster.raft_leader()
-        relay = self._open_relay(next(node for node in self.cluster.nodes if node != leader), "client")
+        """Runs a command from an address of its own, and returns that address."""
+        relay = self._open_relay("client")
         tenure(f"{relay.host}:{PORT}", *arguments)
         return relay.host
 
@@ -120,14 +123,10 @@ class Cell:
             end()
         return time.monotonic() - began
 
-    def _open_relay(self, node: int, port: str) -> Relay:
+    def _open_relay(self, port: str) -> Relay:
         relay = Relay("127." + ".".join(str(random.SystemRandom().randint(1, 254)) for _ in range(3)))
         self._stack.callback(relay.close)
-        return relay.open((self.cluster.host, self.cluster.port(node, port)))
+        return relay.open(self._replica.address(port))
 
     def _lease(self) -> Json:
-        namespace = "nodes" if self.mode == "heartbeat" else "default"
-        try:
-            return dict(self._replica.get(f"namespaces/{namespace}/leases/{self.name}")["lease"])
-        except (urllib.error.URLError, KeyError) as error:
-            raise NotYet(str(error)) from error
+        return self._leases.get("nodes" if self.mode == "heartbeat" else "default", self.name)

@@ -16,8 +16,7 @@ from typing import Any
 URLS, NAME, HOLDER, DURATION_MS, FAULT = sys.argv[1:]
 DURATION = int(DURATION_MS) / 1000
 LEASE = f"namespaces/default/leases/{NAME}"
-RENEW_EVERY = REQUEST_TIMEOUT = 2.0
-RETRY_DELAY = 0.5
+RENEW_EVERY, REQUEST_TIMEOUT, RETRY_DELAY = 2.0, 4.0, 0.5
 
 urls = itertools.cycle(URLS.split(","))
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))

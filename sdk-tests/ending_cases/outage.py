@@ -15,8 +15,9 @@ from cluster import Cluster
 from .why import expect_seconds, span, tenure
 
 SECONDS = 25
-# The cluster measures from its last log entry before the outage to its first one afterwards.
-SLACK = 8
+# The cluster measures from its last log entry before the outage to its first one afterwards. A Raft leader that
+# has not yet noticed the loss still proposes entries, so the result can also be too short.
+MAX_SHORTFALL, SLACK = 4, 8
 MIN_LEASES_IN_GROUP = 3
 
 
@@ -44,7 +45,7 @@ class Outage:
 
     def expect_named(self, outage: Json, text: str) -> None:
         """Fails unless the JSON output and the text both have this outage."""
-        expect_seconds(outage.get("duration"), SECONDS - 1, self.length + SLACK, "the outage")
+        expect_seconds(outage.get("duration"), SECONDS - MAX_SHORTFALL, self.length + SLACK, "the outage")
         expect(re.search(f"had no quorum for {span(outage['duration'])}", text), "the text does not name the outage")
 
     def check_history(self, names: list[str], reporting: int) -> str:

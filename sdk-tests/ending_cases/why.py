@@ -6,6 +6,7 @@ import json
 import os
 import re
 import subprocess
+import threading
 from typing import NamedTuple
 
 from behaviour.checks import expect, expect_equal
@@ -16,13 +17,16 @@ from .clients import TENURE
 
 # These causes claim nothing about the holder. They also stand in until a report arrives.
 VAGUE = ("RELEASED", "EXPIRED", "RECLAIMED")
+# More commands at a time would starve the replicas and the holders.
+_turns = threading.Semaphore(2)
 
 
 def tenure(endpoints: str, *arguments: str) -> str:
     """Returns all that a command prints. It must succeed."""
     env = {name: value for name, value in os.environ.items() if not name.startswith("TENURE_")}
     command = [TENURE, "--endpoints", endpoints, *arguments]
-    done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    with _turns:
+        done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=PATIENCE, check=False)
     expect(done.returncode == 0, f"`tenure {' '.join(arguments)}` has failed: {done.stderr}")
     return done.stdout if "json" in arguments else done.stdout + done.stderr
 
