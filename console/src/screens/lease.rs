@@ -54,13 +54,14 @@ pub(crate) fn render(replica: &dyn Replica, key: &LeaseKey, history: &Holds) -> 
     let mut parts = vec![Part::new("", link_to_whole(key, line.is_some_and(|(line, _)| is_group(&line.lease))))];
     parts.extend(job::parts(runs.as_ref(), now));
     parts.push(Part::new("", summary));
-    // Jobs and groups have their own accounts of what happened.
-    parts.push(why::latest(history.explanations.first().filter(|_| group.is_none() && runs.is_none())));
     let actionable = report.filter(|_| shards.is_none());
     parts.extend(Verb::ALL.map(|verb| {
         Part::new("action", actionable.map(|report| button(&report.lease, verb)).unwrap_or_default())
             .needing(verb.right())
     }));
+    // Jobs and groups have their own accounts of what happened.
+    let explanation = html! { @if group.is_none() && runs.is_none() { (why::latest(history.explanations.first())) } };
+    parts.push(Part::new("", explanation).needing(Right::History));
     // The only holds of a group are those of its placeholder.
     let past = html! {
         @if group.is_none() { (timeline::section(history, now)) }

@@ -122,11 +122,14 @@ fn gap(holds: &Holds, at: usize, scale: Scale) -> Markup {
     }
     let width = scale.place(end).saturating_sub(scale.place(stopped)).max(MIN_HOLD_WIDTH);
     let cause = holds.cause(at);
+    // The gap may cover the holder's name.
+    let labels = [format!("{}: {cause}", text::shown(&holds.list[at].holder)), cause.to_owned()];
+    let label = labels.into_iter().find(|label| width >= LETTER_WIDTH * (label.chars().count() as u64 + 2));
     html! {
         svg x=(percent(scale.place(end).saturating_sub(width))) y="18" width=(percent(width)) height="26" {
             title { (cause) ": " (text::span(gap_ms)) " without an active holder" }
             rect.silent width="100%" height="100%" {}
-            @if width >= LETTER_WIDTH * (cause.len() as u64 + 2) { text x="6" y="17" { (cause) } }
+            @if let Some(label) = label { text x="6" y="17" { (label) } }
         }
     }
 }
@@ -194,7 +197,7 @@ fn list(holds: &Holds, now: UnixMillis) -> Markup {
                     @if holds.is_run(at) { (runs::result(holds, at)) " " }
                     (badge(word))
                     @if !has_runs {
-                        @if holds.cause(at) != word { " " (badge(holds.cause(at))) }
+                        @if holds.cause(at) != word && word != "preempted" { " " (badge(holds.cause(at))) }
                         " " span.muted { (why) }
                         @if let Some(explanation) = holds.explanation(at) { small.why { (explanation.known) " " (explanation.inferred) } }
                     }

@@ -1,6 +1,6 @@
 //! Shows the explanations that `tenure why` prints.
 
-use maud::html;
+use maud::{Markup, html};
 use tenure_lease::LeaseKey;
 use tenure_proto::v1::{self, ending::Cause};
 
@@ -28,15 +28,17 @@ pub(super) fn cause(explanation: &v1::ExplainResponse) -> Option<&'static str> {
     })
 }
 
-/// Returns the card about the latest change of one lease.
-pub(super) fn latest(explanation: Option<&v1::ExplainResponse>) -> Part {
-    let html = html! {
-        @if let Some(explanation) = explanation {
-            h2 { "Why the holder changed" }
-            p.card.why { @if let Some(word) = cause(explanation) { (badge(word)) " " } (explanation.sentences.join(" ")) }
+/// Returns the card about the latest change of one lease. It has a fixed size, so that a change moves nothing.
+pub(super) fn latest(explanation: Option<&v1::ExplainResponse>) -> Markup {
+    html! {
+        h2 { "Why the holder changed" }
+        p.card.why role="region" aria-label="Why the holder changed" tabindex="0" {
+            @if let Some(explanation) = explanation {
+                @if let Some(word) = cause(explanation) { (badge(word)) " " }
+                (explanation.sentences.join(" "))
+            } @else { span.muted { "No change is recorded." } }
         }
-    };
-    Part::new("", html).needing(Right::History)
+    }
 }
 
 /// Returns the overview's panel about the elections that changed last.
