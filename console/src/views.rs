@@ -123,8 +123,8 @@ impl Views {
                 let (overview, cost) = self.paced(move |replica| overview::render(replica, &filter, health)).await?;
                 let mut explanations = Vec::new();
                 for key in &overview.changed {
-                    // The newest hold may be the current one.
-                    let latest = self.replica.explanations(key, 2).await.into_iter().next();
+                    // The newest holds may be the current one, and grants that were never used.
+                    let latest = self.replica.explanations(key, 8).await.into_iter().next();
                     explanations.extend(latest.map(|explanation| (key.clone(), explanation)));
                 }
                 return Ok(finish(overview.with_explanations(why::panel(&explanations)), cost));

@@ -23,7 +23,7 @@ BACKUP = "db/backup"
 # The address of each screen, and texts that it must show.
 SCREENS = {
     "lease": (f"leases/{SCHEDULER}", ["10.0.3.14:8080", "scheduler-6 has waited", "expired", "released", "revoked"]),
-    "overview": ("", ["is healthy", "1 of 6 elections", "4 of 200 nodes", "paused or blocked", "exit 42", "search/reindex3 of 16", "still running"]),
+    "overview": ("", ["is healthy", "1 of 6 elections", "4 of 200 nodes", "its work had failed", "exit 42", "search/reindex3 of 16", "still running"]),
     "shards": ("shards", ["128 of 128", "13 of 16", "0 of 8"]),
     "group": (f"leases/{INBOXES}", ["128 of 128", "mailer-8", "yielding", "Latest shard moves"]),
     "schedules": ("jobs", ["overdue", "running", "not completed", "Next run", "exit 42", "paused"]),

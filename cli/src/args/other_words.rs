@@ -63,9 +63,11 @@ pub(super) fn suggest(error: &mut clap::Error, words: &[OsString], program: &cla
     let mut words = words.iter().skip(1).filter_map(|word| word.to_str());
     let parent = words.by_ref().take_while(|word| *word != unknown).filter(|it| program.find_subcommand(it).is_some());
     let parent = parent.last();
-    let is_question = words.next().is_some_and(|word| has(QUESTION_VERBS, word));
+    let next = words.next().unwrap_or_default();
+    let is_question = has(QUESTION_VERBS, next);
     let find = |table: &[(&str, &'static str)]| table.iter().find(|(known, _)| has(known, &unknown)).map(|it| it.1);
     let command = match parent {
+        None if unknown == "endpoint" && next == "health" => Some("tenure cluster health"),
         None if is_question => find(&QUESTIONS).or(find(&ACTIONS).map(|_| "tenure --help")),
         None => find(&QUESTIONS).or(find(&ACTIONS)),
         Some("cluster") if has(CLUSTER_QUESTIONS, &unknown) => Some("tenure cluster status"),

@@ -20,7 +20,7 @@ use crate::{
 #[derive(clap::Args, Debug)]
 pub(crate) struct HistoryArgs {
     /// Lease name, or NAME:NUMBER for a permit, read lock or shard; omit it with --since to list all leases
-    #[arg(required_unless_present = "since")]
+    #[arg(required_unless_present_any = ["since", "until", "all_namespaces"])]
     pub(crate) name: Option<String>,
     /// Show only what ended at or after this time, such as 10m (ago), 03:12 (local time) or 2027-01-04T03:12:00Z
     #[arg(long, value_name = "TIME", value_parser = moment::parse)]
@@ -29,7 +29,7 @@ pub(crate) struct HistoryArgs {
     #[arg(long, value_name = "TIME", value_parser = moment::parse, requires = "since", conflicts_with = "name")]
     pub(crate) until: Option<Timestamp>,
     /// Include all namespaces
-    #[arg(short = 'A', long, conflicts_with = "name")]
+    #[arg(short = 'A', long, requires = "since", conflicts_with = "name")]
     pub(crate) all_namespaces: bool,
     /// Continue a list that ended with this token
     #[arg(long, value_name = "TOKEN", conflicts_with = "name")]

@@ -66,9 +66,10 @@ pub(crate) async fn why(client: &Client, printer: Printer, namespace: &str, args
     Ok(())
 }
 
-/// Adds a hint to the error of a replica that is too old for the call. `instead` is a command that works on it.
+/// Replaces the error of a replica that is too old for the call. `instead` is a command that works on it.
 pub(super) fn with_version_hint(error: Error, instead: &str) -> Failed {
-    let is_too_old = error.reason() == Some("UNKNOWN_CALL");
-    Failed::from(error)
-        .hints(is_too_old.then(|| format!("this needs replicas of 0.1.6 or later; until then, use `{instead}`")))
+    if error.reason() != Some("UNKNOWN_CALL") {
+        return error.into();
+    }
+    Failed::Refused("this command needs replicas of 0.1.6 or later".into()).hint(format!("until then, use `{instead}`"))
 }

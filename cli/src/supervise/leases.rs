@@ -100,10 +100,10 @@ impl Leases {
     }
 
     /// Releases those that the cluster is known to keep after a loss: the others of a set, and one that was preempted.
-    /// A lease that missed its deadline is released in the background, because the cluster may be unreachable.
+    /// A lease that missed its deadline only sends its report: work on other hosts may need the time that it has left.
     pub(crate) async fn release_rest(&self) -> Result<(), Error> {
         let is_given_up = |lease: &&Lease| matches!(lease.lost_reason(), Some(LostReason::NotRenewed(_)));
-        self.0.iter().filter(is_given_up).for_each(Lease::release_in_background);
+        self.0.iter().filter(is_given_up).for_each(Lease::report_in_background);
         let is_kept = |lease: &&Lease| {
             lease.is_held() || matches!(lease.lost_reason(), Some(LostReason::Ended { reason: EndReason::Preempted }))
         };

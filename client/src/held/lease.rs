@@ -289,17 +289,30 @@ impl Lease {
         self.hold.report()
     }
 
+    /// Sends the report of a hold that is left to expire. [`Client::settled`](crate::Client::settled) waits for it.
+    #[doc(hidden)]
+    pub fn report_in_background(&self) {
+        if let Ok(runtime) = Handle::try_current() {
+            self.raw.transport().cleanups.spawn_on(self.reporting(), &runtime);
+        }
+    }
+
     /// Sends the report of a hold that is left to expire. The application may be about to exit, so this waits for the
     /// response, but only for a small part of the time that the lease has left.
     pub(crate) async fn report_without_release(&self) {
-        let Some(report) = self.hold.report() else { return };
-        let Hold { namespace, name, token, .. } = &*self.hold;
-        let request =
-            v1::ReportRequest { namespace: namespace.clone(), name: name.clone(), token: *token, report: Some(report) };
+        let limit = MAX_REPORT_WAIT.min(self.hold.until_give_up() / 4);
+        let _ = tokio::time::timeout(limit, tokio::spawn(self.reporting())).await;
+    }
+
+    fn reporting(&self) -> impl Future<Output = ()> + use<> {
+        let ReleaseRequest { namespace, name, token, report, .. } = release_of(&self.hold);
         let raw = self.raw.clone();
-        // A failure only costs the report. Replicas before 0.1.6 do not know the call.
-        let sending = tokio::spawn(async move { drop(raw.report(request).await) });
-        let _ = tokio::time::timeout(MAX_REPORT_WAIT.min(self.hold.until_give_up() / 4), sending).await;
+        async move {
+            if report.is_some() {
+                // A failure only costs the report. Replicas before 0.1.6 do not know the call.
+                let _ = raw.report(v1::ReportRequest { namespace, name, token, report }).await;
+            }
+        }
     }
 
     /// Sends the report of a hold that a newer one has replaced.
@@ -378,8 +391,7 @@ impl Lease {
     }
 
     /// Ends the hold here at once, and releases it in the background. Without a runtime it is left to run out.
-    #[doc(hidden)]
-    pub fn release_in_background(&self) {
+    pub(crate) fn release_in_background(&self) {
         self.begin_release(release_of(&self.hold)).spawn();
     }
 

@@ -59,8 +59,9 @@ pub(crate) fn render(replica: &dyn Replica, key: &LeaseKey, history: &Holds) -> 
         Part::new("action", actionable.map(|report| button(&report.lease, verb)).unwrap_or_default())
             .needing(verb.right())
     }));
-    // Jobs and groups have their own accounts of what happened.
-    let explanation = html! { @if group.is_none() && runs.is_none() { (why::latest(history.explanations.first())) } };
+    // Jobs, groups and shared leases have their own accounts of what happened.
+    let explanation =
+        html! { @if group.is_none() && runs.is_none() && !is_shared { (why::latest(history.explanations.first())) } };
     parts.push(Part::new("", explanation).needing(Right::History));
     // The only holds of a group are those of its placeholder.
     let past = html! {

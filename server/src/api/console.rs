@@ -134,7 +134,7 @@ impl Replica for ConsoleReplica {
 
     async fn explanations(&self, key: &LeaseKey, limit: usize) -> Vec<v1::ExplainResponse> {
         let known = history::known_holds(&self.service, key, limit).await;
-        known.map(|known| history::explain_all(&self.service, key, &known)).unwrap_or_default()
+        known.map(|known| history::explain_all(&self.service, key, known)).unwrap_or_default()
     }
 
     fn hold_facts(&self, key: &LeaseKey, holds: &[Hold]) -> Vec<HoldFacts> {

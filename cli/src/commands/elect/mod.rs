@@ -137,12 +137,6 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
                     }
                     note(&format!("this process does not lead any more: {reason}"));
                     shown.lost();
-                    if let Some(own) = &leadership
-                        && matches!(own.lease().lost_reason(), Some(LostReason::NotRenewed(_)))
-                    {
-                        // The duties have ended, so neither the successor nor the report has to wait for the deadline.
-                        own.lease().release_in_background();
-                    }
                     campaign.set(self::campaign(&election, &fitness, false, leadership.take().filter(|_| lasts)));
                 }
                 failed = duties.keep() => break Err(failed),

@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use tenure_lease::{LeaseKey, LeaseTable, Scope, UnixMillis};
+use tenure_lease::{EndReason, LeaseKey, LeaseTable, Scope, UnixMillis};
 use tenure_proto::v1;
 use tonic::{Request, Status};
 
@@ -26,6 +26,8 @@ use crate::{
 const RECENT_HOLDS: usize = 8;
 /// The greatest number of holds that one call examines in a time range.
 const MAX_EXAMINED: usize = 20_000;
+/// The time within which a candidate that is shutting down returns a grant from the queue.
+const UNUSED_GRANT_MS: u64 = 250;
 const MAX_GROUPS: usize = 10;
 /// The difference between the wall clocks of two Raft leaders that a search by time allows for.
 const CLOCK_SKEW_MS: u64 = 10_000;
@@ -69,6 +71,21 @@ impl KnownHolds {
             hold
         };
         self.holds.iter().map(convert).collect()
+    }
+
+    /// Leaves out the candidates that were elected while they shut down, and gave the lease straight back. They never
+    /// led, and would hide why the leader before them stopped.
+    fn omit_unused_grants(&mut self) {
+        if self.usage != LeaseUse::Election {
+            return;
+        }
+        let handovers = Vec::from_iter(self.holds.iter().map(|known| known.hold.end_revision));
+        self.holds.retain(|RecordedHold { hold, ending, .. }| {
+            let is_brief = hold.end_time.is_some_and(|end| end.0.saturating_sub(hold.acquire_time.0) < UNUSED_GRANT_MS);
+            let is_unexplained = ending.as_ref().is_some_and(|ending| ending.report.is_none());
+            let is_released = hold.end_reason == Some(EndReason::Released);
+            !(is_brief && is_unexplained && is_released && handovers.contains(&hold.token))
+        });
     }
 }
 
@@ -161,21 +178,17 @@ pub(super) async fn explain(
     let (key, at) = validate::explain(request)?;
     caught_up(service, 0, false, timeout).await?;
     let around = move |reader: &mut Reader<'_>, key: &LeaseKey, revision| {
-        let Some(at) = at else { return reader.holds_until(key, revision, 1) };
+        let Some(at) = at else { return reader.holds_until(key, revision, RECENT_HOLDS) };
         let then = reader.revision_at(at)?;
-        let mut holds = reader.holds_until(key, then, 1)?;
-        // The second one only tells who followed the first.
-        holds.extend(reader.holds_after(key, then, 2)?);
+        let mut holds = reader.holds_until(key, then, RECENT_HOLDS)?;
+        // The later ones only tell who followed the first.
+        holds.extend(reader.holds_after(key, then, RECENT_HOLDS)?);
         Ok(holds)
     };
-    let known = find_holds(service, &key, usize::MAX, around).await.ok_or_else(|| not_found(&key))?;
-    let now = service.now();
-    let holds = known.to_wire(now);
-    let mut ended = holds.iter().filter(|hold| hold.ending.is_some());
-    let chosen = match at {
-        Some(at) => ended.min_by_key(|hold| why::distance_ms(hold, at)),
-        None => ended.next(),
-    };
+    let mut known = find_holds(service, &key, usize::MAX, around).await.ok_or_else(|| not_found(&key))?;
+    known.omit_unused_grants();
+    let holds = known.to_wire(service.now());
+    let chosen = why::choose(&holds, at);
     let together = match chosen {
         Some(hold) => ended_with(service, &permissions, hold, timeout).await,
         None => None,
@@ -185,8 +198,13 @@ pub(super) async fn explain(
 }
 
 /// Explains each of the holds that has ended, newest first.
-pub(in crate::api) fn explain_all(service: &Service, key: &LeaseKey, known: &KnownHolds) -> Vec<v1::ExplainResponse> {
-    let question = question(service, key, known, None);
+pub(in crate::api) fn explain_all(
+    service: &Service,
+    key: &LeaseKey,
+    mut known: KnownHolds,
+) -> Vec<v1::ExplainResponse> {
+    known.omit_unused_grants();
+    let question = question(service, key, &known, None);
     let ended = known.to_wire(question.now).into_iter().filter(|hold| hold.ending.is_some());
     ended.map(|hold| why::explain(question, Some(hold))).collect()
 }

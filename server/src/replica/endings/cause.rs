@@ -22,25 +22,83 @@ const fn inferred(cause: Cause) -> Verdict {
     Verdict { cause, inferred: true }
 }
 
-/// Returns the main cause. What the cluster did comes first, then what the holder reported, and then what is likely.
-pub(crate) fn verdict(reason: EndReason, ending: &v1::Ending) -> Verdict {
-    if reason == EndReason::Revoked {
-        return known(Cause::Revoked);
+/// An ownership period that has ended. Times are milliseconds since 1970.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Period<'a> {
+    pub(crate) reason: EndReason,
+    pub(crate) acquire_ms: u64,
+    pub(crate) end_ms: u64,
+    pub(crate) ending: &'a v1::Ending,
+}
+
+impl Period<'_> {
+    /// Returns the main cause. What the cluster did comes first, then the holder's report, and then what is likely.
+    pub(crate) fn verdict(self) -> Verdict {
+        let Self { reason, ending, .. } = self;
+        if reason == EndReason::Revoked {
+            return known(Cause::Revoked);
+        }
+        if let Some(cause) = ending.report.as_ref().and_then(|report| reported_cause(reason, ending, report)) {
+            return known(cause);
+        }
+        // A holder that gives up during an outage releases or reclaims its lease afterwards. One that stays silent may
+        // as well have crashed. With default settings, a holder survives an outage of half its lease.
+        let is_back = matches!(reason, EndReason::Released | EndReason::Reclaimed) && ending.report.is_none();
+        if is_back && self.was_renewed() && outage_lasted(ending, duration_ms(ending.duration) / 2) {
+            return inferred(Cause::NoQuorum);
+        }
+        match reason {
+            EndReason::Reclaimed => known(Cause::Reclaimed),
+            EndReason::Unclaimed => known(Cause::Unclaimed),
+            EndReason::Preempted => known(Cause::Yielded),
+            EndReason::Expired => known(Cause::Expired),
+            _ if ending.yield_request.is_some() && ending.report.is_none() => inferred(Cause::Yielded),
+            _ => known(Cause::Released),
+        }
     }
-    if let Some(cause) = ending.report.as_ref().and_then(|report| reported_cause(reason, ending, report)) {
-        return known(cause);
+
+    /// Returns when the holder stopped.
+    pub(crate) fn stop(self) -> Stop {
+        let exactly = |at_ms| Stop { at_ms, is_earliest: false };
+        let not_before = |at_ms: u64| Stop { at_ms: at_ms.min(self.end_ms), is_earliest: true };
+        // The holder's clock may be wrong, so its time counts only if it lies within the period.
+        let reported_ms = self.ending.report.as_ref().and_then(|report| timestamp_ms(report.stop_time));
+        let reported_ms = reported_ms.filter(|at_ms| (self.acquire_ms..=self.end_ms).contains(at_ms));
+        let has_expired = matches!(self.reason, EndReason::Expired | EndReason::Unclaimed | EndReason::Preempted);
+        match (self.verdict().cause, reported_ms) {
+            (Cause::Paused | Cause::NoResponse | Cause::NoQuorum, Some(at_ms)) => exactly(at_ms),
+            // A renewal that was stuck in the outage may have been committed after it.
+            (Cause::NoQuorum, None) => {
+                let outage_ms = self.ending.outage.as_ref().and_then(|outage| timestamp_ms(outage.start_time));
+                not_before(self.last_renewal_ms().min(outage_ms.unwrap_or(self.end_ms)))
+            }
+            (Cause::Paused | Cause::NoResponse | Cause::Reclaimed, _) => not_before(self.last_renewal_ms()),
+            _ if has_expired || self.is_overdue() => not_before(self.last_renewal_ms()),
+            _ => exactly(self.end_ms),
+        }
     }
-    // With default settings, a holder survives an outage of half its lease.
-    if ending.report.is_none() && outage_lasted(ending, duration_ms(ending.duration) / 2) {
-        return inferred(Cause::NoQuorum);
+
+    /// Tells whether an operator or the application seems to have intended the ending.
+    pub(crate) fn is_planned(self) -> bool {
+        let cause = self.verdict().cause;
+        matches!(cause, Cause::Released | Cause::Shutdown | Cause::Finished | Cause::Yielded | Cause::Revoked)
+            && !self.is_overdue()
     }
-    match reason {
-        EndReason::Reclaimed => known(Cause::Reclaimed),
-        EndReason::Unclaimed => known(Cause::Unclaimed),
-        EndReason::Preempted => known(Cause::Yielded),
-        EndReason::Expired => known(Cause::Expired),
-        _ if ending.yield_request.is_some() && ending.report.is_none() => inferred(Cause::Yielded),
-        _ => known(Cause::Released),
+
+    /// Tells whether a holder that used to renew was silent for half of its lease, and released it without a report.
+    pub(crate) fn is_overdue(self) -> bool {
+        let is_unexplained = self.reason == EndReason::Released && self.ending.report.is_none();
+        let silent_ms = self.end_ms.saturating_sub(self.last_renewal_ms());
+        is_unexplained && self.was_renewed() && silent_ms > duration_ms(self.ending.duration) / 2
+    }
+
+    /// A script that acquires a lock and releases it later need not renew at all, so its silence means nothing.
+    fn was_renewed(self) -> bool {
+        timestamp_ms(self.ending.last_renew_time).is_some_and(|at_ms| at_ms > self.acquire_ms)
+    }
+
+    fn last_renewal_ms(self) -> u64 {
+        timestamp_ms(self.ending.last_renew_time).unwrap_or(self.end_ms)
     }
 }
 
@@ -69,40 +127,12 @@ fn outage_lasted(ending: &v1::Ending, at_least_ms: u64) -> bool {
     ending.outage.as_ref().is_some_and(|outage| duration_ms(outage.duration) >= at_least_ms)
 }
 
-/// Tells whether an operator or the application intended an ending.
-pub(crate) const fn is_planned(cause: Cause) -> bool {
-    matches!(cause, Cause::Released | Cause::Shutdown | Cause::Finished | Cause::Yielded | Cause::Revoked)
-}
-
 /// The time at which a holder stopped, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stop {
     pub(crate) at_ms: u64,
     /// True if the holder may have worked for some time after it.
     pub(crate) is_earliest: bool,
-}
-
-/// Returns when the holder of a period from `acquire_ms` to `end_ms` stopped.
-pub(crate) fn stop(reason: EndReason, ending: &v1::Ending, acquire_ms: u64, end_ms: u64) -> Stop {
-    let exactly = |at_ms| Stop { at_ms, is_earliest: false };
-    let not_before = |at_ms: u64| Stop { at_ms: at_ms.min(end_ms), is_earliest: true };
-    let last_renewal_ms = timestamp_ms(ending.last_renew_time).unwrap_or(end_ms);
-    // The holder's clock may be wrong, so its time counts only if it lies within the period.
-    let reported_ms = ending.report.as_ref().and_then(|report| timestamp_ms(report.stop_time));
-    let reported_ms = reported_ms.filter(|at_ms| (acquire_ms..=end_ms).contains(at_ms));
-    match (verdict(reason, ending).cause, reported_ms) {
-        (Cause::Paused | Cause::NoResponse | Cause::NoQuorum, Some(at_ms)) => exactly(at_ms),
-        // A renewal that was stuck in the outage may have been committed after it.
-        (Cause::NoQuorum, None) => {
-            let outage_ms = ending.outage.as_ref().and_then(|outage| timestamp_ms(outage.start_time));
-            not_before(last_renewal_ms.min(outage_ms.unwrap_or(end_ms)))
-        }
-        (Cause::Paused | Cause::NoResponse | Cause::Reclaimed, _) => not_before(last_renewal_ms),
-        _ if matches!(reason, EndReason::Expired | EndReason::Unclaimed | EndReason::Preempted) => {
-            not_before(last_renewal_ms)
-        }
-        _ => exactly(end_ms),
-    }
 }
 
 #[cfg(test)]
@@ -133,6 +163,30 @@ mod tests {
         }
     }
 
+    fn period(reason: EndReason, ending: &v1::Ending, end_ms: u64) -> Period<'_> {
+        Period { reason, acquire_ms: 50_000, end_ms, ending }
+    }
+
+    fn verdict(reason: EndReason, ending: &v1::Ending) -> Verdict {
+        period(reason, ending, 125_000).verdict()
+    }
+
+    #[test]
+    fn the_silence_of_a_holder_that_never_renewed_means_nothing() {
+        let ending = facts(None, 25_000);
+        let script = Period { acquire_ms: 100_000, ..period(EndReason::Released, &ending, 125_000) };
+        assert_eq!((script.verdict(), script.stop().at_ms), (known(Cause::Released), 125_000));
+        assert!(script.is_planned());
+    }
+
+    #[test]
+    fn a_release_after_a_long_silence_is_no_clean_handover() {
+        let ending = facts(None, 0);
+        let [prompt, late] = [102_000, 111_000].map(|end_ms| period(EndReason::Released, &ending, end_ms));
+        assert_eq!((prompt.stop(), prompt.is_planned()), (Stop { at_ms: 102_000, is_earliest: false }, true));
+        assert_eq!((late.stop(), late.is_planned()), (Stop { at_ms: 100_000, is_earliest: true }, false));
+    }
+
     #[test]
     fn the_cluster_s_record_outranks_the_report_which_outranks_a_guess() {
         use EndReason::{Expired, Preempted, Reclaimed, Released, Revoked, Unclaimed};
@@ -156,7 +210,7 @@ mod tests {
             (Released, None, 7_500, inferred(Cause::NoQuorum)),
             (Reclaimed, None, 40_000, inferred(Cause::NoQuorum)),
             (Reclaimed, None, 0, known(Cause::Reclaimed)),
-            (Expired, None, 1_200, known(Cause::Expired)),
+            (Expired, None, 25_000, known(Cause::Expired)),
             (Unclaimed, None, 0, known(Cause::Unclaimed)),
             (Preempted, None, 0, known(Cause::Yielded)),
         ] {
@@ -175,7 +229,7 @@ mod tests {
     #[test]
     fn a_holder_stops_at_its_own_time_only_if_that_is_plausible() {
         let stop_of = |reason, ending: v1::Ending, end_ms| {
-            let Stop { at_ms, is_earliest } = stop(reason, &ending, 50_000, end_ms);
+            let Stop { at_ms, is_earliest } = period(reason, &ending, end_ms).stop();
             (at_ms, is_earliest)
         };
         let released = EndReason::Released;

@@ -22,6 +22,7 @@ use tenure_proto::v1;
 
 use self::{log::EndingLog, stats::Stats, timeline::Timeline};
 use crate::storage::wire::{
+    format::WITH_REPORTS,
     public::{duration_to_wire, hold_end_to_wire, timestamp_to_wire},
     remarks::{Remark, Report},
 };
@@ -147,7 +148,8 @@ impl Tracker {
         for event in applied.events.iter().filter(|event| event.kind != EventKind::Renewed) {
             let mut ending = None;
             if let Some(hold) = &event.ended {
-                let facts = self.facts(hold, &event.lease, applied, &mut remarks);
+                let mut facts = self.facts(hold, &event.lease, applied, &mut remarks);
+                facts.incomplete |= table.version() < WITH_REPORTS;
                 if live.is_some() {
                     self.log.write(&event.lease, hold, &facts, wall);
                 }

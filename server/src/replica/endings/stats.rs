@@ -6,7 +6,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use tenure_lease::{EventKind, Hold, LeaseKey, LeaseTable, SHARED_HOLDER, UnixMillis, engine::EventView};
 use tenure_proto::v1::{self, ending::Cause};
 
-use super::{LeaseUse, cause, end_reason, key_of};
+use super::{LeaseUse, cause::Period, end_reason, key_of};
 
 /// The time for which an election's changes of leader count as recent.
 const RECENT_MS: u64 = 10 * 60 * 1_000;
@@ -84,13 +84,13 @@ impl Stats {
     pub(super) fn add(&mut self, event: &EventView, ending: Option<&v1::Ending>, table: &LeaseTable, is_counted: bool) {
         let is_grant = event.kind == EventKind::Acquired && event.lease.holder.as_deref() != Some(SHARED_HOLDER);
         let ended = event.ended.as_ref().zip(ending).filter(|(hold, _)| &*hold.holder != SHARED_HOLDER);
+        let ended = ended.map(|(hold, ending)| period(hold, ending));
         let usage = LeaseUse::of(&event.lease);
-        let cause = ended.map(|(hold, ending)| cause::verdict(end_reason(hold), ending).cause);
         if is_counted {
             let counters = &mut self.counters[usage as usize];
             counters.grants += u64::from(is_grant);
-            if let Some(cause) = cause {
-                *counters.ends.entry(cause).or_default() += 1;
+            if let Some(ended) = ended {
+                *counters.ends.entry(ended.verdict().cause).or_default() += 1;
             }
         }
         // A lock without a holder is only unused.
@@ -98,10 +98,10 @@ impl Stats {
             return;
         }
         let key = key_of(&event.lease);
-        if let Some((cause, at)) = cause.zip(event.time()).filter(|_| usage == LeaseUse::Election) {
-            self.add_change(&key, Change { at, is_planned: cause::is_planned(cause) });
+        if let Some(ended) = ended.filter(|_| usage == LeaseUse::Election) {
+            self.add_change(&key, Change { at: UnixMillis(ended.end_ms), is_planned: ended.is_planned() });
         }
-        let stopped_ms = ended.map(|(hold, ending)| stop_ms(hold, ending));
+        let stopped_ms = ended.map(|ended| ended.stop().at_ms);
         if is_grant {
             let stopped_ms = self.stopped.remove(&key).or(stopped_ms).or_else(|| last_sign_ms(table, &key, event));
             if let Some((stopped_ms, granted)) = stopped_ms.zip(event.time()).filter(|_| is_counted) {
@@ -138,9 +138,9 @@ fn is_recent(change: &Change, now: UnixMillis) -> bool {
     now.0.saturating_sub(change.at.0) < RECENT_MS
 }
 
-fn stop_ms(hold: &Hold, ending: &v1::Ending) -> u64 {
+fn period<'a>(hold: &Hold, ending: &'a v1::Ending) -> Period<'a> {
     let end = hold.end_time.unwrap_or(hold.acquire_time);
-    cause::stop(end_reason(hold), ending, hold.acquire_time.0, end.0).at_ms
+    Period { reason: end_reason(hold), acquire_ms: hold.acquire_time.0, end_ms: end.0, ending }
 }
 
 /// Returns the last time at which the holder before a grant is known to have been there.

@@ -4,7 +4,7 @@ use tenure_lease::{LeaseKey, QUARANTINE_HOLDER, SHARED_HOLDER, UnixMillis};
 use tenure_proto::v1::{self, ending::Cause, hold::EndReason};
 use tenure_text::escape::shown;
 
-use super::{distance_ms, end_ms, stop_of, words};
+use super::{distance_ms, end_ms, period, words};
 use crate::{
     replica::endings::LeaseUse,
     storage::wire::public::{duration_ms, timestamp_ms},
@@ -48,6 +48,11 @@ fn without_change(question: Question<'_>, current: Option<&v1::Hold>) -> String 
     let lease = lease_name(question.key);
     let Some(current) = current else { return format!("nobody is known to have held {lease}") };
     let since = words::time(timestamp_ms(current.acquire_time).unwrap_or(0), question.now);
+    if current.holder == SHARED_HOLDER {
+        return format!(
+            "the lease {lease} has been shared since {since}, so ask about one of its parts as NAME:NUMBER"
+        );
+    }
     format!("no change of holder is recorded: {} has held {lease} since {since}", shown(&current.holder))
 }
 
@@ -154,10 +159,10 @@ impl Case<'_> {
         let who = self.who();
         let advice = "find out why most replicas were down or unreachable, starting with their logs";
         if self.ending.inferred {
-            let known = format!("{outage}, and {who} sent no report before {}", self.how_it_ended());
-            return Finding::new(known, advice).inferring("it probably gave up because it could not renew");
+            let known = format!("{outage}, and {who} sent no report before {}", self.how_the_lease_ended());
+            return Finding::new(known, advice).inferring("the holder probably gave up because it could not renew");
         }
-        Finding::new(format!("{outage}, so {who} could not renew, and {}", self.how_it_ended()), advice)
+        Finding::new(format!("{who} could not renew because {outage}, and {}", self.how_the_lease_ended()), advice)
     }
 
     fn yielded(&self) -> Finding {
@@ -186,7 +191,7 @@ impl Case<'_> {
         let silence = if self.could_report() { "never reported back" } else { "no report from it is recorded" };
         let known = format!("{} stopped renewing{after} and {silence}, so {}", self.who(), self.how_it_ended());
         let advice = self.or_enable_reports("check whether its process is still running, and read its host's log");
-        Finding::new(known, advice).inferring("Tenure cannot tell whether it crashed, froze or lost its network")
+        Finding::new(known, advice).inferring(self.cannot_tell("it crashed, froze or lost its network"))
     }
 
     fn revoked(&self) -> Finding {
@@ -205,11 +210,10 @@ impl Case<'_> {
         if self.ending.cause() == Cause::DuplicateHolder {
             return Finding::new(format!("{takeover} while {who} was still running"), unique);
         }
-        if self.ending.report.is_some() {
-            let known = format!("{takeover}, and {who} stopped at about the same time");
-            return Finding::new(known, "nothing needs to change if that was a restart");
-        }
         let advice = format!("if it did not restart, {unique}");
+        if self.ending.report.is_some() {
+            return Finding::new(format!("{takeover}, and {who} reported afterwards that it had stopped"), &advice);
+        }
         Finding::new(format!("{takeover}, and {who} has sent no report"), self.or_enable_reports(&advice))
             .inferring("Tenure cannot tell whether that was a restart, a reconnection or a second process")
     }
@@ -225,27 +229,22 @@ impl Case<'_> {
     }
 
     fn released(&self) -> Finding {
-        if self.ending.report.is_some() {
-            let release = format!("the lease {} was released explicitly at {}", self.lease(), self.end_time());
-            return Finding::new(format!("{release}, while {} still held it", self.who()), self.if_unplanned());
-        }
         let release = format!("{} released {} at {}", self.who(), self.lease(), self.end_time());
+        if self.ending.report.is_some() {
+            return Finding::new(format!("{release} in the normal way"), self.if_unplanned());
+        }
         let failure = self.hold.result.as_ref().filter(|result| result.failed);
         let result = failure.map(|result| format!(" with a failed result{}", words::aside(&result.message)));
         let known = format!("{release}{}, and no report says why", result.unwrap_or_default());
-        let advice =
-            self.or_enable_reports("read the holder's log, and use an SDK of 0.1.6 or later, which reports why");
-        // Elections and heartbeats renew several times per lease. A plain lock need not renew at all.
-        let silent_ms = self.last_renewal_ms().map_or(0, |at_ms| end_ms(self.hold).saturating_sub(at_ms));
-        let is_overdue = self.question.usage != LeaseUse::Other
-            && self.ending.duration.is_some_and(|duration| silent_ms > duration_ms(Some(duration)) / 2);
-        let inferred = if is_overdue {
-            let silence = words::span(silent_ms);
-            format!("it had not renewed for {silence}, so it probably missed its deadline, but Tenure cannot tell why")
-        } else {
-            "Tenure cannot tell whether that was planned".to_owned()
-        };
-        Finding::new(known, advice).inferring(inferred)
+        let advice = self.or_enable_reports("read the holder's log, and upgrade it if its SDK is older than 0.1.6");
+        // Elections and heartbeats renew several times per lease. A lock may do so only when it needs more time.
+        if self.question.usage == LeaseUse::Other || !period(self.hold, self.ending).is_overdue() {
+            return Finding::new(known, advice).inferring(self.cannot_tell("that was planned"));
+        }
+        let silence = words::span(end_ms(self.hold).saturating_sub(self.last_renewal_ms().unwrap_or(0)));
+        Finding::new(known, advice).inferring(format!(
+            "it had not renewed for {silence}, so it probably missed its deadline, but Tenure cannot tell why"
+        ))
     }
 
     /// Says how long the lease had no holder.
@@ -254,7 +253,7 @@ impl Case<'_> {
             return "this replica cannot tell when the lease was granted again".to_owned();
         };
         let gap_ms = duration_ms(Some(without_holder));
-        let bound = if stop_of(self.hold, self.ending).is_earliest { "up to " } else { "" };
+        let bound = if period(self.hold, self.ending).stop().is_earliest { "up to " } else { "" };
         let time = format!("{bound}{}", words::span(gap_ms));
         let next = shown(&self.ending.next_holder);
         match (self.question.usage, &*next) {
@@ -264,9 +263,9 @@ impl Case<'_> {
             (_, QUARANTINE_HOLDER) => "a quarantine followed, so that earlier holders had time to stop".to_owned(),
             (LeaseUse::Node, _) if self.ending.cause() == Cause::DuplicateHolder => "the node stayed alive".to_owned(),
             (LeaseUse::Node, _) => format!("the node was back after {time}"),
-            (LeaseUse::Election, _) if gap_ms == 0 => format!("there was no gap: {next} was elected at once"),
+            (LeaseUse::Election, _) if gap_ms == 0 => format!("the next leader, {next}, was elected at once"),
             (LeaseUse::Election, _) => format!("there was no leader for {time}, until {next} was elected"),
-            (LeaseUse::Other, _) if gap_ms == 0 => format!("there was no gap: {next} acquired it at once"),
+            (LeaseUse::Other, _) if gap_ms == 0 => format!("the next holder, {next}, acquired it at once"),
             (LeaseUse::Other, _) => format!("it had no active holder for {time}, until {next} acquired it"),
         }
     }
@@ -280,6 +279,21 @@ impl Case<'_> {
                 format!("no change is recorded at {}, and the nearest was {distance} {side}: ", self.time(at.0))
             }
             _ => String::new(),
+        }
+    }
+
+    /// Says what is unknown, and adds an outage as a further possibility.
+    fn cannot_tell(&self, whether: &str) -> String {
+        let outage = self.ending.outage.as_ref().map(|outage| words::outage(outage, self.question.now));
+        let outage = outage.map(|outage| format!(", or whether it gave up because {outage}"));
+        format!("Tenure cannot tell whether {whether}{}", outage.unwrap_or_default())
+    }
+
+    /// Says how the period ended, where "it" could mean the cluster.
+    fn how_the_lease_ended(&self) -> String {
+        match self.hold.end_reason() {
+            EndReason::Released => format!("{} was released at {}", self.lease(), self.end_time()),
+            _ => self.how_it_ended(),
         }
     }
 
@@ -319,7 +333,7 @@ impl Case<'_> {
         if !self.question.stores_reports {
             "to record why holders stop, finish the upgrade with `tenure cluster upgrade --finish`"
         } else if self.ending.incomplete {
-            "this replica lacks details about that time, so ask another replica or read the holder's log"
+            "this replica lacks details about that time, so read the holder's log"
         } else {
             advice
         }

@@ -11,8 +11,8 @@ use tenure_proto::v1;
 
 pub(crate) use self::explanation::{Question, explain};
 use crate::{
-    replica::endings::cause,
-    storage::wire::public::{duration_to_wire, timestamp_ms},
+    replica::endings::cause::Period,
+    storage::wire::public::{duration_ms, duration_to_wire, timestamp_ms},
 };
 
 /// What came after an ownership period.
@@ -33,11 +33,10 @@ pub(crate) fn complete(hold: &mut v1::Hold, next: &Next, now: UnixMillis) {
     if hold.end_time.is_none() {
         return;
     }
-    let reason = hold.end_reason();
     // The lease table alone knows the last renewal of a lease that expired.
     let of_table = || v1::Ending { last_renew_time: hold.renew_time, incomplete: true, ..Default::default() };
     let mut ending = hold.ending.take().unwrap_or_else(|| Box::new(of_table()));
-    let verdict = cause::verdict(reason, &ending);
+    let verdict = period(hold, &ending).verdict();
     ending.set_cause(verdict.cause);
     ending.inferred = verdict.inferred;
     let until = match next {
@@ -48,13 +47,14 @@ pub(crate) fn complete(hold: &mut v1::Hold, next: &Next, now: UnixMillis) {
         Next::Nobody => Some(now),
         Next::Unknown => None,
     };
-    let stopped_ms = stop_of(hold, &ending).at_ms;
+    let stopped_ms = period(hold, &ending).stop().at_ms;
     ending.without_holder = until.map(|until| duration_to_wire(until.0.saturating_sub(stopped_ms)));
     hold.ending = Some(ending);
 }
 
-fn stop_of(hold: &v1::Hold, ending: &v1::Ending) -> cause::Stop {
-    cause::stop(hold.end_reason(), ending, timestamp_ms(hold.acquire_time).unwrap_or(0), end_ms(hold))
+fn period<'a>(hold: &v1::Hold, ending: &'a v1::Ending) -> Period<'a> {
+    let acquire_ms = timestamp_ms(hold.acquire_time).unwrap_or(0);
+    Period { reason: hold.end_reason(), acquire_ms, end_ms: end_ms(hold), ending }
 }
 
 pub(crate) fn end_ms(hold: &v1::Hold) -> u64 {
@@ -62,8 +62,21 @@ pub(crate) fn end_ms(hold: &v1::Hold) -> u64 {
 }
 
 /// Returns the milliseconds between a time and the change of holder that followed a period. A change lasts from when
-/// the holder stopped until the period ended.
-pub(crate) fn distance_ms(hold: &v1::Hold, at: UnixMillis) -> u64 {
-    let stopped_ms = hold.ending.as_ref().map_or_else(|| end_ms(hold), |ending| stop_of(hold, ending).at_ms);
-    stopped_ms.saturating_sub(at.0).max(at.0.saturating_sub(end_ms(hold)))
+/// the holder stopped until the next grant.
+fn distance_ms(hold: &v1::Hold, at: UnixMillis) -> u64 {
+    let Some(ending) = &hold.ending else { return u64::MAX };
+    let stopped_ms = period(hold, ending).stop().at_ms;
+    let over_ms = end_ms(hold).max(stopped_ms.saturating_add(duration_ms(ending.without_holder)));
+    stopped_ms.saturating_sub(at.0).max(at.0.saturating_sub(over_ms))
+}
+
+/// Chooses the period to explain among complete ones, newest first: the last that ended, or the one whose change is
+/// nearest to a time.
+pub(crate) fn choose(holds: &[v1::Hold], at: Option<UnixMillis>) -> Option<&v1::Hold> {
+    let mut ended = holds.iter().filter(|hold| hold.ending.is_some());
+    match at {
+        // Of two changes without a pause between them, the first is the reason for the second.
+        Some(at) => ended.rev().min_by_key(|hold| distance_ms(hold, at)),
+        None => ended.next(),
+    }
 }

@@ -66,8 +66,8 @@ fn an_outage_is_named_with_its_length_and_the_real_gap() {
     let change =
         |ending: &mut v1::Ending| (ending.report, ending.outage) = (report(Reported::NoResponse, ""), outage());
     let expected = [
-        "The cluster had no quorum for 25 s from 03:12:00 UTC, so leader a could not renew, and it released shop/db at \
-         03:12:25 UTC.",
+        "Leader a could not renew because the cluster had no quorum for 25 s from 03:12:00 UTC, and shop/db was released \
+         at 03:12:25 UTC.",
         "There was no leader for 15 s, until b was elected.",
         "Find out why most replicas were down or unreachable, starting with their logs.",
     ];
@@ -136,6 +136,32 @@ fn a_change_far_from_the_time_in_question_says_so() {
     assert!(first(RENEWED_MS - 3_600_000).starts_with(expected));
 }
 
+#[test]
+fn a_time_without_a_leader_selects_the_change_that_began_it() {
+    let completed = |end, next_at: u64| {
+        let mut hold = term(EndReason::Released, end, |ending| ending.report = report(Reported::Shutdown, ""));
+        complete(
+            &mut hold,
+            &Next::Holder { name: "b".into(), acquired: UnixMillis(RENEWED_MS + next_at * 1_000) },
+            NOW,
+        );
+        hold
+    };
+    let holds = [completed(302, 302), completed(300, 300), completed(1, 300)];
+    let chosen = |seconds: Option<u64>| {
+        let hold = choose(&holds, seconds.map(|seconds| UnixMillis(RENEWED_MS + seconds * 1_000))).unwrap();
+        (end_ms(hold) - RENEWED_MS) / 1_000
+    };
+    assert_eq!([Some(0), Some(299), Some(300), Some(303), None].map(chosen), [1, 1, 1, 302, 302]);
+}
+
+#[test]
+fn a_leader_that_stays_silent_after_an_outage_is_not_excused_by_it() {
+    let explanation = asked(term(EndReason::Expired, 40, |ending| ending.outage = outage()), |_| ());
+    assert!(explanation.known.contains("never reported back"), "{}", explanation.known);
+    assert!(explanation.inferred.contains("or whether it gave up because the cluster had no quorum for 25 s"));
+}
+
 fn ended(name: &str, mut hold: v1::Hold) -> v1::EndedHold {
     hold.holder = name.into();
     complete(&mut hold, &Next::Unknown, NOW);
@@ -147,6 +173,8 @@ fn leases_that_end_together_are_grouped_by_what_they_share() {
     let in_outage = |name| ended(name, term(EndReason::Reclaimed, 25, |ending| ending.outage = outage()));
     let expired = |name, end| ended(name, term(EndReason::Expired, end, |_| ()));
     let mut holds = Vec::from(["a", "b", "c", "d"].map(in_outage));
+    holds
+        .push(ended("unrelated", term(EndReason::Released, 26, |ending| ending.report = report(Reported::Failed, ""))));
     holds.extend([expired("e", 40), expired("f", 45), expired("g", 52), expired("alone", 63)]);
     let summaries = Vec::from_iter(together::groups(&holds, NOW).into_iter().map(|group| group.summary));
     let expected = [

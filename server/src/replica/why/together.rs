@@ -7,8 +7,9 @@ use tenure_proto::v1::{self, ending::Cause};
 use tenure_text::escape::shown;
 
 use super::{end_ms, words};
-use crate::storage::wire::public::{duration_ms, timestamp_to_wire};
+use crate::storage::wire::public::timestamp_to_wire;
 
+const REPLICAS_NAMESPACE: &str = "tenure-system";
 const MIN_LEASES: usize = 3;
 /// The longest time between two endings of one group. Heartbeats that stop together expire up to 10 s apart.
 const MAX_STEP_MS: u64 = 10_000;
@@ -37,23 +38,36 @@ struct Member<'a> {
 }
 
 impl<'a> Member<'a> {
-    /// Returns `None` for an ordinary release, which a busy lock has all the time.
+    /// Returns `None` for an ordinary release, which a busy lock has all the time, and for the replicas' own leases.
     fn of(ended: &'a v1::EndedHold) -> Option<Self> {
         let hold = ended.hold.as_ref().filter(|hold| hold.holder != SHARED_HOLDER)?;
         let ending = hold.ending.as_deref()?;
         let is_ordinary = matches!(ending.cause(), Cause::Released | Cause::Finished);
-        (!is_ordinary).then_some(Self { namespace: &ended.namespace, name: &ended.name, hold, ending })
+        let counts = !is_ordinary && ended.namespace != REPLICAS_NAMESPACE;
+        counts.then_some(Self { namespace: &ended.namespace, name: &ended.name, hold, ending })
+    }
+
+    /// Returns what the members of one group have in common. Holders behind one broken link differ only in whether
+    /// they have reported yet.
+    fn family(&self) -> Cause {
+        match self.ending.cause() {
+            Cause::Paused | Cause::NoResponse | Cause::Unclaimed => Cause::Expired,
+            Cause::DuplicateHolder => Cause::Reclaimed,
+            cause => cause,
+        }
     }
 }
 
 fn split(holds: &[v1::EndedHold]) -> Vec<Vec<Member<'_>>> {
     let mut members: Vec<_> = holds.iter().filter_map(Member::of).collect();
-    members.sort_by_key(|member| end_ms(member.hold));
+    members.sort_by_key(|member| (member.family(), end_ms(member.hold)));
     let mut groups: Vec<Vec<Member<'_>>> = Vec::new();
     for member in members {
-        let since = |earlier: &Member<'_>| end_ms(member.hold) - end_ms(earlier.hold);
+        let follows = |earlier: &Member<'_>, within_ms| {
+            earlier.family() == member.family() && end_ms(member.hold) - end_ms(earlier.hold) <= within_ms
+        };
         match groups.last_mut() {
-            Some(group) if since(&group[group.len() - 1]) <= MAX_STEP_MS && since(&group[0]) <= MAX_SPAN_MS => {
+            Some(group) if follows(&group[group.len() - 1], MAX_STEP_MS) && follows(&group[0], MAX_SPAN_MS) => {
                 group.push(member);
             }
             _ => groups.push(vec![member]),
@@ -70,10 +84,12 @@ fn describe(members: &[Member<'_>], now: UnixMillis) -> Option<v1::EndedTogether
     let first_ms = end_ms(members.first()?.hold);
     let last_ms = end_ms(members.last()?.hold);
     let cause = common(members, |member| member.ending.cause());
-    let outage = shared_outage(members);
+    let outage = common(members, |member| member.ending.outage.as_deref()).flatten().copied();
 
     let mut shared = Vec::from_iter(outage.map(|outage| words::outage(&outage, now)));
-    shared.extend(cause.and_then(what_all_did).map(str::to_owned));
+    if outage.is_none() || cause != Some(Cause::NoQuorum) {
+        shared.push(what_all_did(cause.unwrap_or(members[0].family())).to_owned());
+    }
     let revoker = common(members, |member| member.ending.revocation.as_deref().map(words::requester)).flatten();
     shared.extend(revoker.map(|revoker| format!("the requests came from {revoker}")));
     if outage.is_none() && members.iter().all(|member| member.ending.raft_leader_changed) {
@@ -83,9 +99,6 @@ fn describe(members: &[Member<'_>], now: UnixMillis) -> Option<v1::EndedTogether
     shared.extend(holder.map(|holder| format!("all were held by {}", shown(holder))));
     let principal = common(members, |member| &member.hold.principal).filter(|principal| !principal.is_empty());
     shared.extend(principal.map(|principal| format!("all belonged to {}", shown(principal))));
-    if shared.is_empty() {
-        shared.push("they have no recorded cause in common".to_owned());
-    }
 
     let place = common(members, |member| member.namespace).map(|namespace| format!(" in namespace {namespace}"));
     let when = match last_ms - first_ms {
@@ -108,15 +121,8 @@ fn common<'a, T: PartialEq>(members: &[Member<'a>], value: impl Fn(&Member<'a>) 
     members.iter().all(|member| value(member) == first).then_some(first)
 }
 
-/// Returns the longest outage, if more than half of the members went through it.
-fn shared_outage(members: &[Member<'_>]) -> Option<v1::Outage> {
-    let outages = || members.iter().filter_map(|member| member.ending.outage.as_deref());
-    let longest = outages().max_by_key(|outage| duration_ms(outage.duration))?;
-    (outages().filter(|outage| *outage == longest).count() * 2 > members.len()).then_some(*longest)
-}
-
-const fn what_all_did(cause: Cause) -> Option<&'static str> {
-    Some(match cause {
+const fn what_all_did(cause: Cause) -> &'static str {
+    match cause {
         Cause::Shutdown => "all holders shut down",
         Cause::Failed => "all holders reported failed work",
         Cause::Unhealthy => "all holders reported a failed health check",
@@ -126,6 +132,7 @@ const fn what_all_did(cause: Cause) -> Option<&'static str> {
         Cause::Expired | Cause::Unclaimed => "all holders stopped renewing",
         Cause::Revoked => "all were revoked",
         Cause::DuplicateHolder | Cause::Reclaimed => "all were taken over under the same holder name",
-        Cause::NoQuorum | Cause::Released | Cause::Finished | Cause::Unspecified => return None,
-    })
+        Cause::NoQuorum => "the cluster had no quorum",
+        Cause::Released | Cause::Finished | Cause::Unspecified => "all were released",
+    }
 }

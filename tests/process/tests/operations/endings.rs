@@ -197,3 +197,21 @@ async fn older_release_ignores_reports_and_they_begin_when_the_upgrade_is_finish
     ensure!(causes == [&[Cause::Shutdown, Cause::Released], &earlier[..], &[Cause::Released]].concat(), "{causes:?}");
     cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_time_selects_its_change_beyond_the_recent_holds() -> anyhow::Result<()> {
+    let cluster = Cluster::start("why-at", Settings::one()).await?;
+    let api = cluster.api();
+    for n in 0..30 {
+        let token = api.grant(api::acquire("default", "lock", &format!("h{n}"), 600_000)).await?.token;
+        tokio::time::sleep(std::time::Duration::from_millis(3)).await;
+        api.release("default", "lock", token).await?;
+    }
+    for hold in api.history("lock").await? {
+        let request = v1::ExplainRequest { name: "lock".into(), at: hold.end_time, ..Default::default() };
+        let explained = api.lease.clone().explain(request).await?.into_inner().hold.context("no hold")?;
+        let next = |hold: &v1::Hold| hold.ending.as_ref().map(|ending| ending.next_holder.clone());
+        ensure!(explained.token == hold.token && next(&explained) == next(&hold), "{explained:?} is not {hold:?}");
+    }
+    cluster.passed()
+}
