@@ -64,7 +64,7 @@ RULES = {
     "sdk/java/*": f"sdk-java {SDK_USERS}",
     "sdk-tests/behave.py sdk-tests/behaviour/scenes/*": "sdks",
     "sdk-tests/election* sdk-tests/silent_node.py": "elections election-faults",
-    "sdk-tests/ending*": "elections",
+    "sdk-tests/ending*": "elections upgrades",
     "sdk-tests/proxies.py": "elections election-faults web guides",
     "sdk-tests/*.json": f"test {OWN_SDK_TESTS} old-tests",
     "sdk-tests/*": FIXTURE_USERS,

@@ -54,7 +54,7 @@ kubernetes  | wait    | venv haproxy ip nft              | a real control plane 
 chart       | wait    | python3 git                      | the Helm chart on real pods, with leaders and standbys running throughout
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
 operations  | wait    | faketime openssl promtool        | backups, recoveries and monitoring
-upgrades    | wait    | git                              | upgrades under load, from the real server of each release
+upgrades    | wait    | venv git javac node              | upgrades under load, from the real server of each release
 compose-upgrade | wait | python3 strip git curl        | the Compose cluster of a release keeps its leases when its checkout is updated
 old-cli     | wait    | python3 git faketime ps          | the tests of cron, shards and exec of each release pass with this build
 old-runners | wait    | python3 git                      | real runners and workers of the releases work beside those of this build
@@ -269,6 +269,7 @@ step_upgrades() {
     local name outcome=0
     "$optimised/previous-release" --all
     for name in cli operations; do built "$name" --ignored ::older_release || outcome=1; done
+    timeout 900 sdk-tests/endings.py --old-replica "$("$optimised/previous-release")" old-replica || outcome=1
     return "$outcome"
 }
 

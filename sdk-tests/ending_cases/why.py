@@ -80,7 +80,7 @@ class Explanation(NamedTuple):
         gap = self.ending.get("withoutHolder")
         expect_seconds(gap, least, most, "the gap")
         expect_equal(self.ending.get("nextHolder"), successor, "the next holder")
-        self.expect_text(rf"no gap: {successor} |{span(gap)}, until {successor} |back after {span(gap)}")
+        self.expect_text(rf"The next \w+, {successor}, .* at once|{span(gap)}, until {successor} |back after {span(gap)}")
 
 
 def span(duration: str | None) -> str:

@@ -30,7 +30,7 @@ final class HeapLeader {
             Thread.sleep(10);
         }
         Thread.sleep(100);
-        FullHeap.fill(DURATION.toMillis() + 1500);
+        FullHeap.fill(DURATION.toMillis() + 4000);
         boolean hasStoppedOnFullHeap = !isWorking;
         FullHeap.free();
         System.out.println(hasStoppedOnFullHeap ? "stopped" : "still working");
