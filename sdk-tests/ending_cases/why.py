@@ -80,7 +80,8 @@ class Explanation(NamedTuple):
         gap = self.ending.get("withoutHolder")
         expect_seconds(gap, least, most, "the gap")
         expect_equal(self.ending.get("nextHolder"), successor, "the next holder")
-        self.expect_text(rf"The next \w+, {successor}, .* at once|{span(gap)}, until {successor} |back after {span(gap)}")
+        at_once = rf"The next \w+, {successor}, .* at once"
+        self.expect_text(rf"{at_once}|{span(gap)}, until {successor} |back after {span(gap)}")
 
 
 def span(duration: str | None) -> str:
