@@ -81,8 +81,8 @@ pub(super) async fn list(client: &Client, printer: Printer, namespace: &str, arg
 
 /// Returns up to `--limit` periods as one page.
 async fn fetch(client: &Client, namespace: &str, args: &HistoryArgs) -> Result<v1::ListEndedResponse, Failed> {
-    let mut found = v1::ListEndedResponse::default();
-    found.next_page_token = args.page_token.clone().unwrap_or_default();
+    let next_page_token = args.page_token.clone().unwrap_or_default();
+    let mut found = v1::ListEndedResponse { next_page_token, ..Default::default() };
     for _ in 0..MAX_CALLS {
         let request = ListEndedRequest {
             namespace: if args.all_namespaces { String::new() } else { namespace.to_owned() },

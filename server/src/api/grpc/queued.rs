@@ -52,7 +52,7 @@ pub(super) struct QueuedCall {
 enum StreamState {
     Waiting(Box<QueuedCall>),
     /// The last response was produced, and may not have reached the client yet.
-    Finished(UndeliveredResult),
+    Finished(Box<UndeliveredResult>),
 }
 
 impl QueuedCall {
@@ -93,7 +93,7 @@ impl QueuedCall {
                     Err(error) => Some((Err(error), None)),
                 },
                 StreamState::Finished(undelivered) => {
-                    confirm_delivery(undelivered).await;
+                    confirm_delivery(*undelivered).await;
                     None
                 }
             }
@@ -196,7 +196,7 @@ impl QueuedCall {
         if !matches!(result, AcquireResult::Granted(_)) {
             self.undelivered.obtained = None;
         }
-        (self.call.response(result), StreamState::Finished(self.undelivered))
+        (self.call.response(result), StreamState::Finished(Box::new(self.undelivered)))
     }
 
     fn moved(&self, position: u32) -> v1::AcquireResponse {

@@ -87,7 +87,8 @@ fn check_limits(command: &Command) {
             durations_ms.iter().filter(|ms| **ms != 0).for_each(|ms| check_duration(*ms));
             keys.iter().filter(|key| !key.name.is_empty()).for_each(|key| check_any_name(Some(key)));
         }
-        Kind::Release(Release { key, token, holder, request_id, undelivered, successor, result }) => {
+        Kind::Release(Release { key, token, holder, request_id, undelivered, successor, result, report }) => {
+            assert!(report.as_ref().is_none_or(|report| *token != 0 && report.message.len() <= 256), "{report:?}");
             assert!(result.as_ref().is_none_or(|result| result.message.len() <= 256 && *token != 0));
             (if *token == 0 { check_name } else { check_any_name })(key.as_ref());
             assert!(successor.len() <= 256 && (successor.is_empty() || *token != 0));

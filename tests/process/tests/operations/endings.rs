@@ -101,14 +101,19 @@ async fn expiries_are_counted_once_logged_at_a_limited_rate_and_survive_a_crash(
         items.push(api::renewal(api.grant(api::acquire("nodes", &name, &name, 1_000)).await?.token));
     }
     let token = items[0].token;
-    eventually(async || Ok(ensure!(total(&cluster, EXPIRED).await? == 25.0))).await?;
+    eventually(async || {
+        ensure!(total(&cluster, EXPIRED).await? == 25.0);
+        Ok(())
+    })
+    .await?;
     ensure!(total(&cluster, r#"tenure_lease_grants_total{kind="node"}"#).await? == 25.0);
     // On a slow machine the leases may expire seconds apart, so only the sum of lines and omissions is certain.
     eventually(async || {
         let log = cluster.replica(1)?.log_text()?;
         let omitted = log.lines().filter(|line| line.contains("more leases expired"));
         let omitted = omitted.filter_map(|line| line.rsplit_once("count=")?.1.trim().parse::<usize>().ok());
-        Ok(ensure!(log.matches("lease expired").count() + omitted.sum::<usize>() == 25, "{log}"))
+        ensure!(log.matches("lease expired").count() + omitted.sum::<usize>() == 25, "{log}");
+        Ok(())
     })
     .await?;
     says(&tenure(&cluster, "history -n nodes --since 5m", 0).await?, "all holders stopped renewing")?;
