@@ -165,10 +165,12 @@ async fn only_requests_that_have_the_field_stale_are_advised_to_set_it() -> anyh
     let get =
         eventually(async || api.get("default", "a").await.err().and_then(shed).context("it still serves")).await?;
     ensure!(get.contains("set stale"), "{get}");
-    let acquire = api.acquire(api::acquire("default", "a", "me", 1_000)).await.err().and_then(shed);
-    for text in [acquire, api.history("a").await.err().and_then(shed)] {
-        ensure!(text.as_ref().is_some_and(|text| !text.contains("stale")), "{text:?}");
-    }
+    // Each rejection closes the connection, so the next call may fail for that reason first.
+    let request = api::acquire("default", "a", "me", 1_000);
+    let acquire =
+        eventually(async || api.acquire(request.clone()).await.err().and_then(shed).context("no rejection")).await?;
+    let history = eventually(async || api.history("a").await.err().and_then(shed).context("no rejection")).await?;
+    ensure!(!acquire.contains("stale") && !history.contains("stale"), "{acquire}\n{history}");
     cluster.passed()
 }
 
