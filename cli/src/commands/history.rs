@@ -143,7 +143,8 @@ fn table(printer: Printer, holds: &[Numbered]) -> String {
         let [number, attempt] = [*number, Some(hold.attempt).filter(|attempt| *attempt > 0)]
             .map(|count| count.map_or_else(rows::dash, |count| count.to_string()).into());
         let [due, completed] = runs::run(hold);
-        let cells = [number, due, completed, attempt, results::cell(hold.result.as_ref()), endings::cause(hold)];
+        let cause = if endings::has_hidden_cause(hold) { endings::cause(hold) } else { rows::dash().into() };
+        let cells = [number, due, completed, attempt, results::cell(hold.result.as_ref()), cause];
         let mut row = rows::hold(hold, wide, now);
         row.extend(cells.into_iter().zip(further).filter_map(|(cell, (_, is_shown))| is_shown.then_some(cell)));
         row
