@@ -10,7 +10,8 @@ const PEER: &[&str] = &["tenure/peer/v1/peer.proto", "tenure/peer/v1/log.proto",
 /// The messages whose deprecated fields are on the wire and not in the structs; `src/first_release.rs` says why.
 const WITH_TWINS: &[&str] = &["ResponseHeader", "Member", "AddMemberRequest"];
 /// The methods that services have gained since a release. Programs that implement a service need not have them.
-const ADDED_METHODS: &[&str] = &["r#yield", "complete", "update_job", "init", "report", "explain", "list_ended"];
+const ADDED_METHODS: &[&str] =
+    &["r#yield", "complete", "update_job", "init", "report", "abandon", "explain", "list_ended"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");

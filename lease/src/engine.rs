@@ -35,6 +35,8 @@ pub enum Command {
         successor: Option<Arc<str>>,
         result: Option<Arc<HoldResult>>,
     },
+    /// Ends the requests of a process that has died.
+    Abandon(Vec<AbandonedRequest>),
     KeepSession {
         session: SessionId,
         close: bool,
@@ -61,6 +63,17 @@ pub enum Command {
         counter_start: u64,
         limits: Limits,
     },
+}
+
+/// The message of the failure that [`Command::Abandon`] records.
+pub const PROCESS_DIED: &str = "the process died";
+
+/// One acquire request of a process that has died.
+#[derive(Clone, Debug)]
+pub struct AbandonedRequest {
+    pub key: LeaseKey,
+    pub holder: Arc<str>,
+    pub request_id: Arc<str>,
 }
 
 /// Asks a holder to step down after the drain time.
@@ -158,6 +171,8 @@ pub enum Outcome {
         outcome: ReleaseOutcome,
         lease: Option<LeaseView>,
     },
+    /// The outcome for each abandoned request.
+    Abandoned(Vec<ReleaseOutcome>),
     /// The hold yields.
     Yielding {
         lease: LeaseView,
@@ -210,6 +225,7 @@ pub struct ClosedHold {
     pub renew_time: UnixMillis,
     pub duration_ms: u32,
     pub was_asked_to_yield: bool,
+    pub process_died: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]

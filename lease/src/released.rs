@@ -170,7 +170,8 @@ impl engine::Outcome {
                 Outcome::Put { lease: lease.released() }
             }
             Self::Deleted { lease } => Outcome::Deleted { lease: lease.released() },
-            Self::Done => Outcome::Done,
+            // No released command has the second outcome.
+            Self::Done | Self::Abandoned(_) => Outcome::Done,
             Self::Refused(refusal) => Outcome::Refused(refusal),
         }
     }

@@ -53,7 +53,8 @@ tests:
   # Six nodes are many among 40, but not among 4,000. Nodes that shut down do not count.
   - interval: 1m
     input_series:
-      - { series: 'tenure_lease_ends_total{job="tenure-faulty",kind="node",cause="expired"}', values: 0x5 6x2 }
+      - { series: 'tenure_lease_ends_total{job="tenure-faulty",kind="node",cause="expired"}', values: 0x5 3x2 }
+      - { series: 'tenure_lease_ends_total{job="tenure-faulty",kind="node",cause="died"}', values: 0x5 3x2 }
       - { series: 'tenure_nodes{job="tenure-faulty"}', values: 40x8 }
       - { series: 'tenure_lease_ends_total{job="tenure-sound",kind="node",cause="expired"}', values: 0x5 6x2 }
       - { series: 'tenure_lease_ends_total{job="tenure-sound",kind="node",cause="shutdown"}', values: 0x5 900x2 }

@@ -183,6 +183,17 @@ impl RawClient {
         self.unary(call, request, async |channel, request| lease_service(channel).history(request).await).await
     }
 
+    /// Ends the requests of a process that has died. Call it only with proof of that, or a lease can have two holders.
+    /// Requires cluster version 11.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed it within the request timeout.
+    /// [`Error::Refused`] if one of the items is invalid or forbidden, or if the cluster is too old.
+    pub async fn abandon(&self, request: v1::AbandonRequest) -> Result<v1::AbandonResponse, Error> {
+        let call = Call::new("abandon", "", "", Effect::Idempotent);
+        self.unary(call, request, async |channel, request| lease_service(channel).abandon(request).await).await
+    }
+
     /// Adds a holder's report to the history without releasing the lease. Requires replicas of 0.1.6.
     ///
     /// # Errors

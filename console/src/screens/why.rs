@@ -21,6 +21,7 @@ pub(super) fn cause(explanation: &v1::ExplainResponse) -> Option<&'static str> {
         Cause::NoResponse => "no response",
         Cause::NoQuorum => "no quorum",
         Cause::Expired => "expired",
+        Cause::Died => "died",
         Cause::Revoked => "revoked",
         Cause::DuplicateHolder => "duplicate name",
         Cause::Reclaimed => "reclaimed",

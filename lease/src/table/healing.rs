@@ -108,7 +108,7 @@ impl LeaseTable {
     }
 
     /// Judges a shard and its worker by a hold that is about to end.
-    pub(super) fn judge_shard(&mut self, shard: Slot, reason: EndReason) {
+    pub(super) fn judge_shard(&mut self, shard: Slot, reason: EndReason, has_died: bool) {
         let Some((group, number, _)) = self.as_sublease(shard) else { return };
         let (cold, failed) = (self.slots.cold(shard), self.present_result(shard).map(|result| result.failed));
         let worker = self.owner_of(shard).and_then(|owner| self.place_of(group, &owner));
@@ -143,8 +143,8 @@ impl LeaseTable {
                 strikes: before.strikes.saturating_add(1),
                 has_failed: before.has_failed || failed.is_some(),
                 worker: worker.unwrap_or_default(),
-                // A hold that has expired has waited for its duration already.
-                phase: if is_released { Phase::Waiting } else { Phase::Free },
+                // A hold that has expired has waited for its duration already, unless its process died.
+                phase: if is_released || has_died { Phase::Waiting } else { Phase::Free },
                 until: self.clock.after(pause_ms(SHARD_PAUSE_MS, before.strikes)),
             })
         } else if let Some(worker) = moves_from {

@@ -259,6 +259,7 @@ impl LeaseTable {
             renew_time: hot.renew_time,
             duration_ms: hot.duration_ms,
             was_asked_to_yield: hot.mark == Mark::Yields,
+            process_died: hot.token == context.dead_token,
         });
         self.remember_hold(slot, &hold);
         self.end_work(slot, reason, context);

@@ -145,13 +145,23 @@ struct ApplyContext {
     previous_labels: Option<Arc<Labels>>,
     /// The number of timers and further grants that the entry may still run.
     steps_left: usize,
+    /// The latest token whose process is known to have died, or 0.
+    dead_token: u64,
     applied: Applied,
 }
 
 impl ApplyContext {
     fn new(wall: UnixMillis, want_renewals: bool) -> Self {
         let (sender, applied) = (Sender::default(), Applied::default());
-        Self { wall, want_renewals, sender, previous_labels: None, steps_left: MAX_STEPS_PER_ENTRY, applied }
+        Self {
+            wall,
+            want_renewals,
+            sender,
+            previous_labels: None,
+            steps_left: MAX_STEPS_PER_ENTRY,
+            dead_token: 0,
+            applied,
+        }
     }
 
     fn notify(&mut self, session: SessionId, waiter: WaiterId, kind: NoticeKind) {
@@ -294,6 +304,7 @@ impl LeaseTable {
             Command::Release { release, successor, result } => {
                 self.release(release, successor.as_deref(), result.as_ref(), context)
             }
+            Command::Abandon(requests) => self.abandon(requests, context),
             Command::KeepSession { session, close: false } => self.keep_session(*session, context),
             Command::KeepSession { session, close: true } => self.close_session(*session, context),
             Command::Acquire(acquire) => self.acquire(&acquire.0, acquire.1.consistent(), false, context),
@@ -538,7 +549,11 @@ impl LeaseTable {
 #[deny(clippy::wildcard_enum_match_arm)]
 fn runs_before_expiry(command: &Command) -> bool {
     match command {
-        Command::Renew(_) | Command::Release { .. } | Command::Complete(_) | Command::KeepSession { .. } => true,
+        Command::Renew(_)
+        | Command::Release { .. }
+        | Command::Abandon(_)
+        | Command::Complete(_)
+        | Command::KeepSession { .. } => true,
         Command::Replace(replace) => replace.hold.runs_before_expiry(),
         Command::Revoke(_)
         | Command::Yield(_)

@@ -77,7 +77,7 @@ impl LeaseTable {
     }
 
     /// Gives the present hold its result. Returns false if it has one already.
-    fn note_result(&mut self, slot: Slot, result: Arc<HoldResult>, context: &ApplyContext) -> bool {
+    pub(super) fn note_result(&mut self, slot: Slot, result: Arc<HoldResult>, context: &ApplyContext) -> bool {
         if !self.has_results() || self.present_result(slot).is_some() {
             return false;
         }
@@ -141,6 +141,7 @@ impl LeaseTable {
         if reason == EndReason::Expired && reports {
             self.note_result(slot, HoldResult::failure("the hold has expired"), context);
         }
-        if is_run { self.end_attempt(slot, reason, context) } else { self.judge_shard(slot, reason) }
+        let has_died = self.slots.hot(slot).token == context.dead_token;
+        if is_run { self.end_attempt(slot, reason, context) } else { self.judge_shard(slot, reason, has_died) }
     }
 }

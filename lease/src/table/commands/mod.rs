@@ -1,5 +1,6 @@
 //! The commands of callers. Each file applies one kind of them, with the rules that are beside this folder.
 
+mod abandon;
 pub(super) mod acquire;
 pub(super) mod complete;
 mod join;

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use crate::{
-    EndReason, LeaseKey, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke,
+    EndReason, LeaseKey, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke, WaiterId,
     engine::{HoldResult, NoticeKind, Outcome},
     table::{
-        ApplyContext, LeaseTable,
+        ApplyContext, LeaseTable, Waiter,
         index::{ended::Ended, slots::Slot},
         requests::{ANY_FINGERPRINT, NamespaceKey, RequestKey},
     },
@@ -63,7 +63,7 @@ impl LeaseTable {
 
     /// Tells whether a token has reclaimed a hold, and no renewal shows that a living process has received it. The holder
     /// before may then still work, so only a caller that knows the token can release it.
-    fn may_be_late_reclaim(&self, token: u64) -> bool {
+    pub(super) fn may_be_late_reclaim(&self, token: u64) -> bool {
         let Some(slot) = self.tokens.get(token, &self.slots).filter(|_| self.has_safeguards()) else { return false };
         let (hot, cold) = (self.slots.hot(slot), self.slots.cold(slot));
         let before = cold.past_holds().last().and_then(|past| past.hold().end_reason);
@@ -119,25 +119,46 @@ impl LeaseTable {
             self.end_hold(slot, EndReason::Released, false, context);
             return Ok(ReleaseOutcome::Released);
         }
-        let namespace = self.counted_in(&key.namespace);
-        let bar = |reason, fingerprint, ended_at| Ended { namespace, request, token: 0, reason, fingerprint, ended_at };
         if let Some((id, slot)) = self.requests.get(&request).copied() {
-            let waiter = self.drop_waiter(slot, id);
+            self.release_waiter(key, slot, id, context);
             self.set_missed(slot, 0);
-            context.notify(waiter.session, id, NoticeKind::Ended(EndReason::Released));
-            // A copy of the request that arrives later must not queue again.
-            self.ended.bar(bar(EndReason::Released, waiter.fingerprint, self.clock));
             self.settle_after_leave(slot, context);
             return Ok(ReleaseOutcome::Released);
         }
-        if let Some(ended) = self.ended.by_request(NamespaceKey::of(&key.namespace), request) {
-            // A repeated release gets the same answer as the first.
-            return Ok(if ended.is_barred() { ReleaseOutcome::Barred } else { ReleaseOutcome::AlreadyReleased });
-        }
-        if let Some(refusal) = self.too_many_ended_by_first_rules() {
+        let is_new = self.ended.by_request(NamespaceKey::of(&key.namespace), request).is_none();
+        if is_new && let Some(refusal) = self.too_many_ended_by_first_rules() {
             return Err(refusal);
         }
-        self.ended.bar(bar(EndReason::Barred, ANY_FINGERPRINT, self.clock));
-        Ok(ReleaseOutcome::Barred)
+        Ok(self.bar_request(key, request))
+    }
+
+    /// Removes a waiter whose request is released. The caller must settle the lease.
+    pub(super) fn release_waiter(
+        &mut self,
+        key: &LeaseKey,
+        slot: Slot,
+        id: WaiterId,
+        context: &mut ApplyContext,
+    ) -> Waiter {
+        let waiter = self.drop_waiter(slot, id);
+        context.notify(waiter.session, id, NoticeKind::Ended(EndReason::Released));
+        // A copy of the request that arrives later must not queue again.
+        self.bar(key, waiter.request, EndReason::Released, waiter.fingerprint);
+        waiter
+    }
+
+    /// Ends a request that neither holds nor waits, so that it is not granted if it arrives later.
+    pub(super) fn bar_request(&mut self, key: &LeaseKey, request: RequestKey) -> ReleaseOutcome {
+        if let Some(ended) = self.ended.by_request(NamespaceKey::of(&key.namespace), request) {
+            // A repeated release gets the same answer as the first.
+            return if ended.is_barred() { ReleaseOutcome::Barred } else { ReleaseOutcome::AlreadyReleased };
+        }
+        self.bar(key, request, EndReason::Barred, ANY_FINGERPRINT);
+        ReleaseOutcome::Barred
+    }
+
+    fn bar(&mut self, key: &LeaseKey, request: RequestKey, reason: EndReason, fingerprint: u64) {
+        let namespace = self.counted_in(&key.namespace);
+        self.ended.bar(Ended { namespace, request, token: 0, reason, fingerprint, ended_at: self.clock });
     }
 }

@@ -59,8 +59,8 @@ groups:
           summary: An election has lost its leader again and again in the last 10 minutes. Run `tenure why NAME`.
       - alert: TenureManyNodesGone
         expr: |
-          sum by (job) (increase(tenure_lease_ends_total{kind="node",cause="expired"}[5m])) >= 3
-          and sum by (job) (increase(tenure_lease_ends_total{kind="node",cause="expired"}[5m])) >= max by (job) (tenure_nodes) / 10
+          sum by (job) (increase(tenure_lease_ends_total{kind="node",cause=~"expired|died"}[5m])) >= 3
+          and sum by (job) (increase(tenure_lease_ends_total{kind="node",cause=~"expired|died"}[5m])) >= max by (job) (tenure_nodes) / 10
         labels: { severity: critical }
         annotations:
           summary: Many nodes have stopped their heartbeats within 5 minutes. Run `tenure history -A --since 10m` to see what they share.

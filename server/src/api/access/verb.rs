@@ -125,6 +125,7 @@ pub(super) fn entry(path: &str) -> Entry {
             | Method::LeaseDelete
             | Method::LeaseHistory
             | Method::LeaseReport
+            | Method::LeaseAbandon
             | Method::LeaseExplain
             | Method::LeaseListEnded,
         ) => Entry::ByMessage,

@@ -205,8 +205,16 @@ impl<'a> Needs<'a> {
             Some(Kind::Delete(it)) => [need(if it.force { Verb::Revoke } else { Verb::Delete }), None],
             Some(Kind::Revoke(_) | Kind::Yield(_)) => [need(Verb::Revoke), None],
             Some(Kind::UpdateJob(it)) => [Some(of_job(it.action(), namespace, name, &it.runner)), None],
-            // No API sends these here. They need the right of those who own the cluster, so that a mistake opens nothing.
-            Some(Kind::Renew(_) | Kind::Detach(_) | Kind::KeepSession(_) | Kind::SetLimits(_) | Kind::Bootstrap(_))
+            // No API sends these without their needs. They need the right of those who own the cluster, so that a mistake
+            // opens nothing.
+            Some(
+                Kind::Renew(_)
+                | Kind::Abandon(_)
+                | Kind::Detach(_)
+                | Kind::KeepSession(_)
+                | Kind::SetLimits(_)
+                | Kind::Bootstrap(_),
+            )
             | None => [Some(Need { verb: Verb::Members, namespace: None, name: None, holder: None }), None],
         })
     }
@@ -230,7 +238,7 @@ fn hold_change(command: &Command) -> Option<&Hold> {
 
 /// Tells whether a change renews, completes or releases a hold and does nothing else. Those are refused last.
 fn only_keeps_or_ends_hold(command: &Command, needs: &Needs<'_>) -> bool {
-    let keeps_or_ends = matches!(command.kind, Some(Kind::Release(_) | Kind::Complete(_)))
+    let keeps_or_ends = matches!(command.kind, Some(Kind::Release(_) | Kind::Abandon(_) | Kind::Complete(_)))
         || matches!(hold_change(command), Some(Hold::Renew(_) | Hold::Release(_)));
     keeps_or_ends && needs.iter().all(|need| need.verb == Verb::Acquire)
 }
@@ -284,6 +292,12 @@ fn record_effect(permissions: &Permissions, command: &Command, needs: &Needs<'_>
                 return permissions.record_refusal(need, HOLD_OF_ANOTHER);
             }
             changed(answer.outcome().as_str_name(), Some(it.token).filter(|token| *token != 0), None);
+        }
+        (Kind::Abandon(it), OutcomeKind::Abandoned(response)) => {
+            for ((need, item), outcome) in needs.iter().zip(&it.items).zip(response.outcomes()) {
+                let outcome = if outcome == Released::Released { "ABANDONED" } else { outcome.as_str_name() };
+                permissions.record_change(need, outcome, |record| record.request_id = Some(&item.request_id));
+            }
         }
         (Kind::Revoke(it), OutcomeKind::Released(answer)) if answer.outcome() == Released::Released => {
             changed("REVOKED", Some(it.token), None);

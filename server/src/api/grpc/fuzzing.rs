@@ -14,7 +14,7 @@ use super::{pages, validate};
 use crate::config::ServiceLimits;
 
 /// The requests that [`request`] can decode; an index into this list selects one.
-pub const REQUESTS: [&str; 18] = [
+pub const REQUESTS: [&str; 19] = [
     "AcquireRequest",
     "RenewRequest",
     "ReleaseRequest",
@@ -33,6 +33,7 @@ pub const REQUESTS: [&str; 18] = [
     "ExplainRequest",
     "ListEndedRequest",
     "ReportRequest",
+    "AbandonRequest",
 ];
 
 /// The wall clock against which due times are checked, in milliseconds since 1970.
@@ -75,7 +76,8 @@ pub fn request(kind: usize, bytes: &[u8]) -> Option<Result<Checked, Status>> {
         14 => checked(bytes, |request| command(validate::update_job(request, &limits), Kind::UpdateJob)),
         15 => checked(bytes, |request| read(validate::explain(request))),
         16 => checked(bytes, |request| read(validate::list_ended(request))),
-        _ => checked(bytes, |request| command(validate::report(request), Kind::Report)),
+        17 => checked(bytes, |request| command(validate::report(request), Kind::Report)),
+        _ => checked(bytes, |request| command(validate::abandon(request), Kind::Abandon)),
     }
 }
 

@@ -44,7 +44,7 @@ impl Service {
         self.need_version(WITH_RESULTS, timeout).await
     }
 
-    async fn need_version(&self, needed: u32, timeout: Duration) -> Result<(), Status> {
+    pub(super) async fn need_version(&self, needed: u32, timeout: Duration) -> Result<(), Status> {
         let obstacle = || "its upgrade has not been ended by `tenure cluster upgrade --finish`".to_owned();
         let too_new = || status::submit(&SubmitError::TooNew { needed, obstacle: obstacle() });
         self.has_version(needed, timeout).await?.then_some(()).ok_or_else(too_new)

@@ -41,6 +41,10 @@ impl LeaseService for Leases {
         write::release(&self.0, request).await.map(Response::new)
     }
 
+    async fn abandon(&self, request: Request<v1::AbandonRequest>) -> Result<Response<v1::AbandonResponse>, Status> {
+        super::abandon::abandon(&self.0, request).await.map(Response::new)
+    }
+
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportResponse>, Status> {
         write::report(&self.0, request).await.map(Response::new)
     }

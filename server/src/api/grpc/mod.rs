@@ -1,6 +1,7 @@
 //! The public gRPC API: one handler for each call. `validate.rs` checks and converts requests, `status.rs` is the only
 //! file that turns errors into a `tonic::Status`, and `transport.rs` sets every limit of a connection.
 
+mod abandon;
 mod access;
 mod acquire;
 mod backup;

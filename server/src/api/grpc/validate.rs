@@ -124,6 +124,18 @@ pub(super) fn release(request: v1::ReleaseRequest) -> Result<peer::Release, Stat
     violations.into_result(release)
 }
 
+pub(super) fn abandon(request: v1::AbandonRequest) -> Result<peer::Abandon, Status> {
+    let mut violations = Violations::default();
+    let convert = |v1::AbandonItem { namespace, name, holder, request_id }| peer::abandon::Item {
+        key: Some(fields::key(namespace, name)),
+        holder,
+        request_id,
+    };
+    let command = peer::Abandon { items: request.items.into_iter().map(convert).collect() };
+    rules::abandon(&mut violations, &command);
+    violations.into_result(command)
+}
+
 pub(super) fn report(request: v1::ReportRequest) -> Result<peer::Report, Status> {
     let mut violations = Violations::default();
     let key = Some(fields::key(request.namespace, request.name));

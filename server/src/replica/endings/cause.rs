@@ -41,6 +41,9 @@ impl Period<'_> {
         if let Some(cause) = ending.report.as_ref().and_then(|report| reported_cause(reason, ending, report)) {
             return known(cause);
         }
+        if ending.process_died {
+            return known(Cause::Died);
+        }
         // A holder that gives up during an outage releases or reclaims its lease afterwards. One that stays silent may
         // as well have crashed. With default settings, a holder survives an outage of half its lease.
         let is_back = matches!(reason, EndReason::Released | EndReason::Reclaimed) && ending.report.is_none();
@@ -67,6 +70,7 @@ impl Period<'_> {
         let has_expired = matches!(self.reason, EndReason::Expired | EndReason::Unclaimed | EndReason::Preempted);
         match (self.verdict().cause, reported_ms) {
             (Cause::Paused | Cause::NoResponse | Cause::NoQuorum, Some(at_ms)) => exactly(at_ms),
+            (Cause::Died, _) => exactly(self.end_ms),
             // A renewal that was stuck in the outage may have been committed after it.
             (Cause::NoQuorum, None) => {
                 let outage_ms = self.ending.outage.as_ref().and_then(|outage| timestamp_ms(outage.start_time));

@@ -188,6 +188,7 @@ impl Tracker {
             duration: Some(duration_to_wire(closed.duration_ms.into())),
             report: early_report.or(remarks.take_report(hold)),
             yield_request: closed.was_asked_to_yield.then(|| Box::new(requester.unwrap_or_default())),
+            process_died: closed.process_died,
             ..Default::default()
         };
         if hold.end_reason == Some(EndReason::Revoked) {

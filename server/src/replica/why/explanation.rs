@@ -113,6 +113,7 @@ impl Case<'_> {
             Cause::NoQuorum => self.no_quorum(),
             Cause::Yielded => self.yielded(),
             Cause::Expired => self.expired(),
+            Cause::Died => self.died(),
             Cause::Revoked => self.revoked(),
             Cause::DuplicateHolder | Cause::Reclaimed => self.reclaimed(),
             Cause::Unclaimed => self.unclaimed(),
@@ -192,6 +193,16 @@ impl Case<'_> {
         let known = format!("{} stopped renewing{after} and {silence}, so {}", self.who(), self.how_it_ended());
         let advice = self.or_enable_reports("check whether its process is still running, and read its host's log");
         Finding::new(known, advice).inferring(self.cannot_tell("it crashed, froze or lost its network"))
+    }
+
+    fn died(&self) -> Finding {
+        let known = format!(
+            "{} lost {} at {} because its process died, as its guard confirmed",
+            self.who(),
+            self.lease(),
+            self.end_time()
+        );
+        Finding::new(known, "look for a crash, a kill or an out-of-memory event in its log and its host's log")
     }
 
     fn revoked(&self) -> Finding {

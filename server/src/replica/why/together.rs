@@ -130,6 +130,7 @@ const fn what_all_did(cause: Cause) -> &'static str {
         Cause::Paused => "all holders were paused or blocked",
         Cause::NoResponse => "all holders got no response to their renewals",
         Cause::Expired | Cause::Unclaimed => "all holders stopped renewing",
+        Cause::Died => "all processes died",
         Cause::Revoked => "all were revoked",
         Cause::DuplicateHolder | Cause::Reclaimed => "all were taken over under the same holder name",
         Cause::NoQuorum => "the cluster had no quorum",

@@ -31,6 +31,7 @@ const MAX_TIME_ZONE: usize = 128;
 /// The latest time of a run, in milliseconds since 1970. Twice as much is still a time that JSON can name.
 const MAX_RUN_TIME_MS: u64 = 95_617_584_000_000;
 const MAX_RENEW_ITEMS: usize = 10_000;
+const MAX_ABANDON_ITEMS: usize = 512;
 /// The largest size of both parts of an attachment together.
 const MAX_ATTACHMENT: usize = 64 << 10;
 /// The shortest duration of a hold that a replace grants or renews. Those who send it know only whole seconds.
@@ -248,6 +249,7 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
             violations.any_key("", it.key.as_ref());
             violations.holder_data("", &it.holder_data);
         }
+        Some(Kind::Abandon(it)) => abandon(&mut violations, it),
         Some(Kind::Report(it)) => report(&mut violations, it),
         Some(Kind::SetLimits(it)) => set_limits(&mut violations, it),
         Some(Kind::KeepSession(_)) => {}
@@ -257,6 +259,22 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         None => unreachable!("was found unfit for the log"),
     }
     if violations.found.is_empty() { Ok(()) } else { Err(violations.found) }
+}
+
+pub(crate) fn abandon(violations: &mut Violations, command: &peer::Abandon) {
+    let count = command.items.len();
+    if count > MAX_ABANDON_ITEMS {
+        return violations.add("items", format!("items may have at most {MAX_ABANDON_ITEMS} entries, not {count}"));
+    }
+    for (number, item) in command.items.iter().enumerate() {
+        let at = format!("items[{number}].");
+        violations.key(&at, item.key.as_ref());
+        violations.holder(&at, &item.holder);
+        violations.request_id(&at, &item.request_id);
+        if item.request_id.is_empty() {
+            violations.add(format!("{at}request_id"), format!("{at}request_id is required: copy it from the Acquire"));
+        }
+    }
 }
 
 pub(crate) fn report(violations: &mut Violations, command: &peer::Report) {

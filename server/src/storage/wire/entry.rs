@@ -12,7 +12,7 @@ use tenure_lease::{
     Acquire, Attachment, COUNTER_END, Delete, Detach, HoldChange, Labels, LeaseKey, LeaseTime, Limits, Put, PutHold,
     Quota, Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender, SessionId, SetData,
     Share, Terms, UnixMillis, WaiterId,
-    engine::{Command, Complete, Entry, Yield},
+    engine::{AbandonedRequest, Command, Complete, Entry, Yield},
 };
 use tenure_proto::peer::v1 as peer;
 
@@ -225,6 +225,7 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             sequence: set.sequence,
         })),
         Kind::Report(_) => Command::Report,
+        Kind::Abandon(it) => Command::Abandon(it.items.into_iter().map(abandoned_from_wire).collect::<Result<_, _>>()?),
         Kind::SetLimits(limits) => Command::SetLimits {
             leases_per_namespace: Some(limits.leases_per_namespace).filter(|limit| *limit != 0),
             waiters_per_lease: Some(limits.waiters_per_lease).filter(|limit| *limit != 0),
@@ -240,6 +241,10 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             },
         },
     })
+}
+
+fn abandoned_from_wire(item: peer::abandon::Item) -> Result<AbandonedRequest, DecodeError> {
+    Ok(AbandonedRequest { key: key(item.key)?, holder: item.holder.into(), request_id: item.request_id.into() })
 }
 
 /// Tells whether [`decode_entry`] can decode the command. Commands of other replicas are checked before they get into
@@ -270,6 +275,7 @@ pub(crate) fn can_be_logged(command: &peer::Command) -> bool {
         }
         Some(Kind::SetData(set)) => set.key.is_some(),
         Some(Kind::Report(report)) => report.key.is_some(),
+        Some(Kind::Abandon(it)) => it.items.iter().all(|item| item.key.is_some()),
         Some(Kind::Bootstrap(bootstrap)) => bootstrap.counter_start < COUNTER_END,
     }
 }

@@ -30,6 +30,9 @@ pub(crate) const WITH_ACCOUNTS: u32 = 9;
 /// A release may carry the holder's report, and a command its client's address (docs/decisions/why.md). Both are dropped
 /// until the cluster uses this version.
 pub(crate) const WITH_REPORTS: u32 = 11;
+/// The requests of a dead process can be abandoned (docs/decisions/guard.md). The command waits until the cluster uses
+/// this version.
+pub(crate) const WITH_ABANDON: u32 = 11;
 
 /// The newest format that this build reads and writes.
 pub(crate) const VERSION: u32 = WITH_REPORTS;

@@ -7,8 +7,8 @@ use tenure_proto::{
 };
 
 use super::format::{
-    FIRST_VERSION, VERSION, WITH_ACCOUNTS, WITH_PUT_HOLD, WITH_REPLACE, WITH_REPORTS, WITH_RESULTS, WITH_REVOKE,
-    WITH_SENDER, WITH_SET_LIMITS, WITH_TERMS, WITH_VALID_FOR,
+    FIRST_VERSION, VERSION, WITH_ABANDON, WITH_ACCOUNTS, WITH_PUT_HOLD, WITH_REPLACE, WITH_REPORTS, WITH_RESULTS,
+    WITH_REVOKE, WITH_SENDER, WITH_SET_LIMITS, WITH_TERMS, WITH_VALID_FOR,
 };
 
 /// The facts about a command that do not depend on the lease table.
@@ -68,6 +68,7 @@ impl<'a> Nature<'a> {
                 let class = if it.token == 0 { Ordinary } else { Priority };
                 (format_of_release(it), it.key.as_ref(), class, 1, Exempt, Safe)
             }
+            Some(Kind::Abandon(it)) => (WITH_ABANDON, None, Ordinary, it.items.len() / 4 + 1, Exempt, Safe),
             Some(Kind::Acquire(it)) => {
                 let repeat = if it.request_id.is_empty() { Never } else { Safe };
                 let format =
@@ -210,6 +211,7 @@ mod tests {
             (Kind::Release(with_successor), 7, true, Priority, 1, Exempt, Safe),
             (Kind::Release(with_report), 11, true, Priority, 1, Exempt, Safe),
             (Kind::Report(peer::Report { key: key(), ..Default::default() }), 11, true, Ordinary, 1, Exempt, Safe),
+            (Kind::Abandon(peer::Abandon { items: vec![Default::default(); 8] }), 11, false, Ordinary, 3, Exempt, Safe),
             (finish(0), 7, false, Ordinary, 1, Exempt, Never),
             (finish(8), 8, false, Ordinary, 1, Exempt, Never),
             (Kind::Bootstrap(Default::default()), VERSION, false, Ordinary, 1, Exempt, Never),

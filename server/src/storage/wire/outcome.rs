@@ -48,18 +48,14 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
             outcome: v1::release_response::Outcome::Released.into(),
             lease: Some(lease_to_wire(&lease, None)),
         }),
-        Outcome::Released { outcome, lease } => {
-            let outcome = match outcome {
-                ReleaseOutcome::Released => v1::release_response::Outcome::Released,
-                ReleaseOutcome::AlreadyReleased => v1::release_response::Outcome::AlreadyReleased,
-                ReleaseOutcome::NotHolder => v1::release_response::Outcome::NotHolder,
-                ReleaseOutcome::Barred => v1::release_response::Outcome::Barred,
-            };
-            Kind::Released(peer::ReleasedOutcome {
-                outcome: outcome.into(),
-                lease: lease.map(|lease| lease_to_wire(&lease, None)),
-            })
-        }
+        Outcome::Released { outcome, lease } => Kind::Released(peer::ReleasedOutcome {
+            outcome: release_to_wire(outcome).into(),
+            lease: lease.map(|lease| lease_to_wire(&lease, None)),
+        }),
+        Outcome::Abandoned(outcomes) => Kind::Abandoned(v1::AbandonResponse {
+            header: None,
+            outcomes: outcomes.into_iter().map(|outcome| release_to_wire(outcome).into()).collect(),
+        }),
         Outcome::Put { lease } | Outcome::Completed { lease } => Kind::Put(lease_to_wire(&lease, None)),
         Outcome::Deleted { lease } => Kind::Deleted(lease_to_wire(&lease, None)),
         Outcome::Job { lease, changed } => {
@@ -69,6 +65,15 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
         Outcome::Refused(refusal) => Kind::Refused(refusal_to_wire(refusal)),
     };
     peer::Outcome { kind: Some(kind) }
+}
+
+const fn release_to_wire(outcome: ReleaseOutcome) -> v1::release_response::Outcome {
+    match outcome {
+        ReleaseOutcome::Released => v1::release_response::Outcome::Released,
+        ReleaseOutcome::AlreadyReleased => v1::release_response::Outcome::AlreadyReleased,
+        ReleaseOutcome::NotHolder => v1::release_response::Outcome::NotHolder,
+        ReleaseOutcome::Barred => v1::release_response::Outcome::Barred,
+    }
 }
 
 fn renewed_to_wire(results: Vec<RenewResult>) -> peer::RenewOutcome {

@@ -116,6 +116,13 @@ fn check_limits(command: &Command) {
             assert!(job.runner.len() <= 256 && job.schedules.len() <= 8 && job.schedules.concat().len() <= 4096);
         }
         Kind::SetData(set) => check_any_name(set.key.as_ref()),
+        Kind::Abandon(abandon) => {
+            assert!(abandon.items.len() <= 512);
+            for item in &abandon.items {
+                check_any_name(item.key.as_ref());
+                assert!((1..=256).contains(&item.holder.len()) && (1..=128).contains(&item.request_id.len()));
+            }
+        }
         Kind::Report(report) => check_any_name(report.key.as_ref()),
         Kind::KeepSession(_) | Kind::Detach(_) | Kind::Replace(_) | Kind::SetLimits(_) | Kind::Bootstrap(_) => {
             panic!("no request of a client may become this command: {command:?}")

@@ -1,0 +1,47 @@
+//! `Abandon`: ends the requests of a process that has died.
+
+use tenure_proto::{
+    peer::v1::{self as peer, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
+    v1,
+};
+use tonic::{Request, Status};
+
+use super::{
+    Author, Change, Service,
+    call::{Call, Guarded, of_lease},
+    status, validate,
+    write::accepted,
+};
+use crate::{
+    api::access::{Need, Permissions, Verb},
+    storage::wire::format::WITH_ABANDON,
+};
+
+impl Guarded for v1::AbandonRequest {
+    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
+        self.items
+            .iter()
+            .try_for_each(|item| permissions.refuse_early(&of_lease(Verb::Acquire, &item.namespace, &item.name)))
+    }
+}
+
+pub(super) async fn abandon(
+    service: &Service,
+    request: Request<v1::AbandonRequest>,
+) -> Result<v1::AbandonResponse, Status> {
+    let Call { request, timeout, router, permissions, .. } = service.begin(request)?;
+    let command = validate::abandon(request)?;
+    // The guard sends this call by itself, so it must not end the way back from an upgrade.
+    service.need_version(WITH_ABANDON, timeout).await?;
+    if command.items.is_empty() {
+        return Ok(v1::AbandonResponse { header: service.header(), outcomes: Vec::new() });
+    }
+    let keys: Vec<peer::Key> = command.items.iter().filter_map(|item| item.key.clone()).collect();
+    let needs: Vec<Need<'_>> = keys.iter().map(|key| of_lease(Verb::Acquire, &key.namespace, &key.name)).collect();
+    let by = Author { permissions, router, caller: None };
+    let change = Change { needs: &needs, ..CommandKind::Abandon(command).into() };
+    match accepted(service.change(&by, change, timeout).await, "")? {
+        OutcomeKind::Abandoned(abandoned) => Ok(v1::AbandonResponse { header: service.header(), ..abandoned }),
+        _ => Err(status::unknown_answer()),
+    }
+}
