@@ -26,6 +26,8 @@ IS_SAFE = not RELEASED and "release_on_error" in tenure.LeaseOptions.__annotatio
 OPTIONS = {"holder": HOLDER, "duration": DURATION, **({"release_on_error": False} if IS_SAFE else {})}
 RUN_OPTIONS = {"campaign_again": False} if IS_SAFE else {}
 HAS_STATES = not RELEASED and hasattr(tenure.Watch, "next_state")
+# True if SIGTERM interrupts the main call, because that takes no shutdown event.
+IS_INTERRUPTED = bool(CALLS) or FAULT in ("observe", "lock")
 # Calls of this library keep the GIL.
 LIBC = ctypes.PyDLL(None)
 
@@ -182,6 +184,22 @@ async def async_observe(watch: tenure.aio.Watch[tenure.Leader | None]) -> None:
         show(leader)
 
 
+def report_guard(election) -> None:
+    """Starts to print each change of `guarded` in the status, if there is a guard and the SDK knows of guards."""
+
+    def report() -> None:
+        shown = False
+        while True:
+            with suppress(MemoryError):
+                if election.status().guarded != shown:
+                    shown = not shown
+                    say("guarded" if shown else "unguarded")
+            time.sleep(0.01)
+
+    if os.environ.get("TENURE_GUARD") and "guarded" in tenure.LeaseOptions.__annotations__:
+        threading.Thread(target=report, daemon=True).start()
+
+
 class NewCall:
     """The election with `run_until`, which has no options but the holder, and those that the fault is about."""
 
@@ -189,6 +207,7 @@ class NewCall:
         self.election = client.election(NAME, holder=HOLDER, **({} if DURATION == 15 else {"duration": DURATION}))
         sick_file = os.environ.get("ELECTION_SICK_FILE", "")
         self.options = {"health_check": lambda: not os.path.exists(sick_file)} if FAULT == "sick" else {}
+        report_guard(self.election)
 
     def step(self, term) -> bool:
         now = time.time_ns() // 1000
@@ -240,7 +259,7 @@ def main() -> None:
         if FAULT == "close":
             signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=client.close).start())
         else:
-            signal.signal(signal.SIGTERM, lambda *_: sys.exit(0) if CALLS or FAULT == "observe" else shutdown.set())
+            signal.signal(signal.SIGTERM, lambda *_: sys.exit(0) if IS_INTERRUPTED else shutdown.set())
         if FAULT == "observe":
             return observe(client.election(NAME).observe())
         if FAULT == "heartbeat":
@@ -248,9 +267,14 @@ def main() -> None:
                 shutdown.wait()
             return
         say("campaigning")
+        while FAULT == "lock":
+            with suppress(tenure.LeaseLost), client.lease(NAME, holder=HOLDER, duration=DURATION) as lease:
+                work(lease)
+        if CALLS:
+            report_guard(election := client.election(NAME, **OPTIONS))
         while CALLS:
             with suppress(tenure.LeaseLost):
-                client.election(NAME, **OPTIONS).run(work, **RUN_OPTIONS)
+                election.run(work, **RUN_OPTIONS)
             if FAULT == "close":
                 return
         app = NewCall(client)
@@ -267,8 +291,7 @@ async def async_main() -> None:
         if FAULT == "close":
             loop.add_signal_handler(signal.SIGTERM, lambda: closing.append(loop.create_task(client.close())))
         else:
-            is_cancelled = CALLS or FAULT == "observe"
-            loop.add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel if is_cancelled else shutdown.set)
+            loop.add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel if IS_INTERRUPTED else shutdown.set)
         if FAULT == "observe":
             return await async_observe(client.election(NAME).observe())
         if FAULT == "heartbeat":
@@ -276,9 +299,15 @@ async def async_main() -> None:
                 await shutdown.wait()
             return
         say("campaigning")
+        while FAULT == "lock":
+            with suppress(tenure.LeaseLost):
+                async with client.lease(NAME, holder=HOLDER, duration=DURATION) as lease:
+                    await async_work(lease)
+        if CALLS:
+            report_guard(election := client.election(NAME, **OPTIONS))
         while CALLS:
             with suppress(tenure.LeaseLost):
-                await client.election(NAME, **OPTIONS).run(async_work, **RUN_OPTIONS)
+                await election.run(async_work, **RUN_OPTIONS)
             if closing:
                 return
         app = NewCall(client)

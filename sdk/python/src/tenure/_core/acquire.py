@@ -22,6 +22,7 @@ from .._names import as_bytes, unique_holder
 from . import clock
 from .bid import Bid
 from .clock import Instant
+from .guard import UNREGISTERED, Registration
 from .hedging import HedgedRequest
 from .hold import CLAIM_TIMEOUT, Hold, Terms
 from .http import Request
@@ -72,6 +73,10 @@ class _LeaseFields(TypedDict, total=False):
     """False to return a grant from the queue before its first renewal, until which it lasts 2 s. Default: True."""
     release_on_error: bool
     """False leaves the lease to expire if its block raises, because other threads may still work. Default: True."""
+    guarded: bool
+    """True to register with the guard that TENURE_GUARD names, which ends the lease if this process dies. Set it to
+    False if the lease protects something that outlives this process, such as a child process or an address.
+    Default: True."""
 
 
 class LeaseOptions(_LeaseFields, total=False):
@@ -115,6 +120,7 @@ class Progress(Protocol):
 
     last_error: TenureError | None
     was_accepted: bool
+    is_unregistered: bool
 
     def note_accepted(self) -> None:
         """Notes that the cluster has queued or elected the candidate."""
@@ -132,12 +138,23 @@ class Spec:
         if not isinstance(release_on_error := options.get("release_on_error", True), bool):
             raise Misuse(f"release_on_error must be True or False, not {release_on_error!r}")
         self.release_on_error = release_on_error
+        if not isinstance(guarded := options.get("guarded", True), bool):
+            raise Misuse(f"guarded must be True or False, not {guarded!r}")
+        self.guarded = guarded
+        # What the guard is told that the request is for.
+        self.kind = "run" if due_time else "lease"
         self.bid = Bid(options, due_time)
         self.progress: Progress | None = None
 
     def but(self, options: LeaseOptions) -> Spec:
         """Returns a copy in which these options are replaced."""
-        return Spec(self.namespace, self.name, {**self.options, **options}, self.bid.due_time)
+        return Spec(self.namespace, self.name, {**self.options, **options}, self.bid.due_time).of_kind(self.kind)
+
+    def of_kind(self, kind: str) -> Spec:
+        """Returns a copy that registers with the guard as this kind."""
+        changed = copy(self)
+        changed.kind = kind
+        return changed
 
     def named(self) -> Spec:
         """Returns a copy whose requests have one holder name, by which a replica knows a waiter that missed a claim."""
@@ -160,6 +177,17 @@ class Spec:
         if (retention := self.options.get("retention")) is not None:
             fields["retention"] = duration_of(retention)
         return fields
+
+
+def register(session: Session, spec: Spec, fields: Json) -> Registration:
+    """Tells the guard of a new request, if there is a guard and the lease should end with the process."""
+    if not session.guard or not spec.guarded:
+        return UNREGISTERED
+    names = {"namespace": spec.namespace, "name": spec.name, "holder": fields["holder"], "kind": spec.kind}
+    registration = session.guard.add(fields["requestId"], spec.terms.duration, **names)
+    if spec.progress:
+        spec.progress.is_unregistered = registration is UNREGISTERED
+    return registration
 
 
 async def acquire(session: Session, spec: Spec, wait: float) -> Hold | None:
@@ -252,6 +280,7 @@ class _Acquire:
         self._position = 0
         self._attempt_sent = clock.now()
         self._report: asyncio.Task[None] | None = None
+        self._registration = register(session, spec, self._fields)
 
     async def run(self) -> Hold | None:
         spec, sent = self._spec, clock.now()
@@ -283,7 +312,7 @@ class _Acquire:
     def _keep(self, lease: Json, sent: Instant, due: Instant, valid_for: float = 0) -> Hold:
         spec = self._spec
         hold = Hold(spec.namespace, spec.name, self._fields["holder"], int(lease["token"]), spec.terms, sent, valid_for)
-        hold.number, hold.share = lease.get("number"), spec.bid.share
+        hold.number, hold.share, hold.registration = lease.get("number"), spec.bid.share, self._registration
         hold.release_on_error, hold.reporter.due = spec.release_on_error, due
         hold.needs_success = not spec.bid.due_time and bool(lease.get("results", {}).get("failures"))
         if spec.bid.due_time:
@@ -303,11 +332,16 @@ class _Acquire:
     def give_up(self) -> asyncio.Task[Json] | None:
         # An attempt that was cut off may still arrive and be granted, even after a denial.
         if self._call.in_doubt or (self._answered and not self.denied):
-            fields = {key: self._fields[key] for key in ("holder", "requestId")}
-            request = Request("POST", self._spec.path + "/release", fields)
-            session = self._session
-            return session.clean_up(session.releases.send(lambda: ReleaseCall(session).unary(request)))
+            self._registration.drop_at_expiry()
+            return self._session.clean_up(self._session.releases.send(self._release))
+        self._registration.drop()
         return None
+
+    async def _release(self) -> Json:
+        fields = {key: self._fields[key] for key in ("holder", "requestId")}
+        answer = await ReleaseCall(self._session).unary(Request("POST", self._spec.path + "/release", fields))
+        self._registration.drop()
+        return answer
 
     async def _decision(self) -> Json:
         waits = self._rest_of_wait() > 0

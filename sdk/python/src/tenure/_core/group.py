@@ -16,9 +16,10 @@ from functools import partial
 from .._errors import TOO_OLD, Misuse, NotApplied, OutcomeUnknown, Refused, TenureError, after_doubt
 from .._info import Json, duration_of, seconds_of
 from . import clock
-from .acquire import MAX_SILENCE, MAX_WAIT, RETRY_DELAY, LeaseOptions, Spec, claim
+from .acquire import MAX_SILENCE, MAX_WAIT, RETRY_DELAY, LeaseOptions, Spec, claim, register
 from .bid import refuse_share
 from .clock import Instant
+from .guard import UNREGISTERED
 from .hold import Hold
 from .http import Request
 from .release_call import ReleaseCall
@@ -38,7 +39,9 @@ def worker_spec(namespace: str, name: str, count: object, options: LeaseOptions)
     for option in "priority", "preempt_after", "on_queued":
         if options.get(option) is not None:
             raise Misuse(f"all workers of a group have the same rank; leave {option} out")
-    return Spec(namespace, name, options)
+    spec = Spec(namespace, name, options).of_kind("worker")
+    # The shards of a worker that reclaims must outlast its restart.
+    return spec.but({"guarded": False}) if options.get("reclaim") else spec
 
 
 class Group:
@@ -60,6 +63,7 @@ class Group:
         self._offered: dict[int, int] = {}
         self._untaken: OrderedDict[Hold, bool] = OrderedDict()
         self._was_answered = False
+        self._registration = UNREGISTERED
         self._joined, self._left = Signal(), Signal()
         self._task: asyncio.Task[None]
 
@@ -101,6 +105,7 @@ class Group:
     async def close(self, keep: bool = False) -> None:
         """Leaves, and ends all holds. With `keep` nobody releases them, so that a restart can reclaim them."""
         if keep:
+            self._registration.drop()
             self._untaken.clear()
             self._offered.clear()
             for hold in self._holds.values():
@@ -112,6 +117,7 @@ class Group:
     async def _keep_place(self) -> None:
         if self.spec.options.get("reclaim"):
             self.session.keepalive.note_reclaim(self.spec.namespace, self.spec.name, self.holder)
+        self._registration = register(self.session, self.spec, self._fields)
         while True:
             self._call.restart()
             try:
@@ -204,12 +210,14 @@ class Group:
         self.session.clean_up(self._give_up()).add_done_callback(lambda _: self._left.set())
 
     async def _give_up(self) -> None:
-        if self._was_answered or self._call.in_doubt:
-            fields = {key: self._fields[key] for key in ("holder", "requestId")}
-            try:
+        self._registration.drop_at_expiry()
+        try:
+            if self._was_answered or self._call.in_doubt:
+                fields = {key: self._fields[key] for key in ("holder", "requestId")}
                 await ReleaseCall(self.session).unary(Request("POST", self.spec.path + "/release", fields))
-            except TenureError as error:
-                log.warning("This worker could not leave %s, so its place runs out: %s", self.spec.name, error)
+            self._registration.drop()
+        except TenureError as error:
+            log.warning("This worker could not leave %s, so its place runs out: %s", self.spec.name, error)
         unused = [hold for hold in self._holds.values() if self._untaken.pop(hold, False)]
         # A claim that was cut off may have succeeded.
         unused += [self._hold_of(number, token, clock.now()) for number, token in self._offered.items()]

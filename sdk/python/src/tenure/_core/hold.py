@@ -17,6 +17,7 @@ from .._info import HoldResult
 from . import clock
 from .bid import Share
 from .clock import MAX_SLEEP, Instant
+from .guard import UNREGISTERED
 from .reports import Report, Reporter
 from .runtime import log, process
 from .threads import Signal
@@ -115,6 +116,8 @@ class Hold:
         # The number of the newest data, by which the cluster ignores late attempts.
         self.data_sequence = 0
         self.publishing: asyncio.Lock | None = None
+        # A shard has no registration of its own, because that of its worker covers it.
+        self.registration = UNREGISTERED
         self.reporter = Reporter(sent.plus(terms.renew_every))
         self._give_up = sent.plus(safe_duration(valid_for or terms.duration) - terms.stop_before)
         self._process = process()

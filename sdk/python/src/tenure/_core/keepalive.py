@@ -151,6 +151,7 @@ class Keepalive:
                 pause = min(pause, left, now.until(due) if due else left)
             else:
                 hold.signal_end()
+                hold.registration.drop_at_expiry(elapsed=MAX_SLEEP)
                 del self.due[hold]
         if self.due:
             self._wake_in(pause)
@@ -204,5 +205,7 @@ class Keepalive:
         if "renewed" in result:
             hold.renewed(sent, seconds_of(result["renewed"].get("duration")) or 0)
             hold.asked_to_yield(sent, seconds_of(result["renewed"].get("yieldIn")))
-        elif hold.end(reason := result["lost"].get("reason", "UNKNOWN_TOKEN")) and reason == "RECLAIMED":
+            return
+        if hold.end(reason := result["lost"].get("reason", "UNKNOWN_TOKEN")) and reason == "RECLAIMED":
             self._send_report(hold)
+        hold.registration.drop()

@@ -61,6 +61,7 @@ async def complete(session: Session, hold: Hold, result: HoldResult | None) -> N
         if error.reason not in ("HOLD_ENDED", "LEASE_NOT_FOUND"):
             raise
         hold.end(error.metadata.get("reason", "UNKNOWN_TOKEN"))
+        hold.registration.drop()
         raise lost_error(hold) from None
     except Misuse as error:
         if error.reason == "UNKNOWN_CALL":

@@ -13,6 +13,7 @@ from typing import Any, Generic
 from .._errors import Misuse, Refused, TenureError
 from . import clock
 from .bid import successor_field
+from .guard import Guard
 from .hold import Hold
 from .http import Exchange, Request
 from .keepalive import Keepalive
@@ -36,6 +37,7 @@ class Session(Transport):
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
         self.runtime = Runtime.current()
+        self.guard = Guard.at(settings.guard_path)
         self.keepalive = Keepalive(self, self.send_report)
         self.cleanups: set[asyncio.Task[Any]] = set()
         self._process = process()
@@ -196,7 +198,9 @@ class Session(Transport):
             if successor:
                 # A cluster that is too old for a successor must not keep the lease until it runs out.
                 await report(call, plain, result)
+                hold.registration.drop()
             raise
+        hold.registration.drop()
         if answer.get("outcome") == "RELEASED":
             return True
         if answer.get("outcome") == "ALREADY_RELEASED" and (call.in_doubt or await self._was_released_last(hold)):

@@ -84,6 +84,7 @@ class Settings:
         self._token = options.get("token")
         self._token_file = options.get("token_file") or env.get("TENURE_TOKEN_FILE")
         self._last_read = ""
+        self.guard_path = env.get("TENURE_GUARD", "")
         self.authorizations = dict(self.checked_urls(urls or env.get("TENURE_URLS") or _default_urls()))
         self.urls = tuple(self.authorizations)
         if not (self.request_timeout > 0 and self.attempt_timeout > 0):

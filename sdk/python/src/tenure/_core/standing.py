@@ -41,7 +41,7 @@ def heartbeat_spec(node: str, options: LeaseOptions) -> Spec:
     refuse_share(options, "a heartbeat")
     node, duration = node or socket.gethostname().lower(), options.get("duration", 40.0)
     defaults: LeaseOptions = {"holder": node, "duration": duration, "renew_every": duration / 4, "reclaim": True}
-    return Spec(NODES_NAMESPACE, node, {**defaults, **options})
+    return Spec(NODES_NAMESPACE, node, {**defaults, **options}).of_kind("heartbeat")
 
 
 def member_spec(namespace: str, group: str, member: str, options: LeaseOptions) -> Spec:
@@ -139,6 +139,9 @@ class Sharding(Standing):
     def __init__(self, session: Session, group: str, count: int, options: LeaseOptions) -> None:
         if count < 1:
             raise Misuse(f"count must be at least 1, not {count}")
+        if options.get("reclaim"):
+            # The shards of a worker that reclaims must stay where they are during its restart.
+            options = {**options, "guarded": False}
         super().__init__(session, member_spec(session.settings.namespace, group, "", options))
         self.shards: dict[int, Standing] = {}
         self._group, self._count = group, count

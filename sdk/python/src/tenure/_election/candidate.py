@@ -18,7 +18,7 @@ class Candidate:
     """The state that the calls of an election share."""
 
     def __init__(self, session: Session, spec: Spec) -> None:
-        self.session, self.tracker = session, Tracker()
+        self.session, self.tracker = session, Tracker(session.guard if spec.guarded else None)
         # `run_until` has one holder name for all of its terms.
         self.named_spec = spec.named()
         # The work of the last term of `run_until`, which may be stuck.

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from .._core import clock
+from .._core.guard import Guard
 from .._core.hold import Hold
 from .._errors import StuckLeader, TenureError
 
@@ -28,12 +29,17 @@ class ElectionStatus:
     """The number of times that it was elected."""
     last_error: TenureError | None
     """Why its last attempt to campaign failed. It is cleared when the candidate is queued or elected."""
+    guarded: bool = False
+    """True if the candidate registers with `tenure guard`, and the guard has confirmed that it watches this process."""
 
 
 class Tracker:
     """What the calls of one election have done in one process."""
 
-    def __init__(self) -> None:
+    def __init__(self, guard: Guard | None = None) -> None:
+        self._guard = guard
+        # The flag is set if the guard had no room for the newest request.
+        self.is_unregistered = False
         # The number of campaigns in progress. Only the background thread changes it.
         self.campaigns = 0
         self.is_unhealthy = False
@@ -55,13 +61,15 @@ class Tracker:
     def status(self) -> ElectionStatus:
         """Returns the present state."""
         holds = self._working()
+        guarded = bool(self._guard and self._guard.is_guarded and not self.is_unregistered)
+        rest = self._terms, self.last_error, guarded
         if holds and (remaining := holds[-1].remaining()):
-            return ElectionStatus("leading", holds[-1].token, remaining, self._terms, self.last_error)
+            return ElectionStatus("leading", holds[-1].token, remaining, *rest)
         if self.campaigns:
-            return ElectionStatus("campaigning", None, 0.0, self._terms, self.last_error)
+            return ElectionStatus("campaigning", None, 0.0, *rest)
         if holds:
-            return ElectionStatus("stopping", None, 0.0, self._terms, self.last_error)
-        return ElectionStatus("unhealthy" if self.is_unhealthy else "idle", None, 0.0, self._terms, self.last_error)
+            return ElectionStatus("stopping", None, 0.0, *rest)
+        return ElectionStatus("unhealthy" if self.is_unhealthy else "idle", None, 0.0, *rest)
 
     def check_health(self, tolerance: float) -> None:
         """Raises StuckLeader if work has outlived its lease by more than `tolerance` seconds."""
