@@ -104,6 +104,7 @@ fn start(mut cli: Cli) -> Result<(), Failed> {
             | Command::Acquire(_)
             | Command::Elect(_)
             | Command::Heartbeat(_)
+            | Command::Guard(_)
             | Command::Top(_)
             | Command::Mcp(_)
     ) {
@@ -190,6 +191,7 @@ async fn dispatch(
         Command::Groups(scope) => jobs::list(client, printer, namespace, scope, Kind::Group).await,
         Command::Elect(args) => elect::elect(client, printer, namespace, args).await,
         Command::Heartbeat(args) => heartbeat::heartbeat(client, printer, namespace, args).await,
+        Command::Guard(args) => commands::guard::guard(client, args).await,
         Command::Nodes(args) => nodes::nodes(client, printer, namespace, args).await,
         Command::Top(args) => top::top(client, namespace, args).await,
         Command::Mcp(args) => mcp::serve(client, namespace, args).await,

@@ -190,6 +190,16 @@ const JOBS: &[&str] =
     &["`tenure jobs run`, `pause`, `resume` and `cancel` need the `revoke` permission. `run` also needs `get`, and \
      waits through all retries. It exits with 4 if `--wait` expires or the last runner leaves, and the request stays \
      pending. With `--no-wait`, it only submits the request."];
+const GUARD: &[&str] = &[
+    "An SDK, `tenure elect` or `tenure heartbeat` registers its requests with the guard if TENURE_GUARD is set. When \
+     Linux reports that the process has exited, and its socket is closed, the guard ends those requests in the \
+     cluster. A successor then starts within milliseconds. In every other case, the lease expires as usual.",
+    "The guard does not cover a frozen process or a dead host. It does not wait for programs that the leader has \
+     started, or for writes in flight. Use fencing tokens, or set `--delay`.",
+    "Each further death on the same lease within a minute delays the handover, from 250 ms up to 15 s.",
+    "The guard keeps no files, and needs only the `acquire` permission. It keeps running while the cluster is \
+     unreachable, and retries each handover for a minute. After a restart, processes register again within a second.",
+];
 const TOP: &[&str] = &[
     "`tenure top` needs a terminal; 80 by 24 characters is enough. Tab maximises each panel in turn. Select a lease \
      with `j`, `k` or the arrow keys. Enter shows its queue and holders, its shards by worker, or its recent runs. \
@@ -250,6 +260,7 @@ pub(super) fn add(program: clap::Command) -> clap::Command {
         ("shards", SHARDS),
         ("cron", CRON),
         ("jobs", JOBS),
+        ("guard", GUARD),
         ("top", TOP),
         ("apply", APPLY),
     ];

@@ -1,7 +1,7 @@
 //! Lists the commands in `tenure --help` by their purpose. clap has only one heading for all of them.
 
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("Commands that coordinate work", &["exec", "elect", "cron", "shards", "heartbeat", "fence", "mcp"]),
+    ("Commands that coordinate work", &["exec", "elect", "cron", "shards", "heartbeat", "guard", "fence", "mcp"]),
     ("Commands that show status", &["get", "list", "why", "history", "watch", "jobs", "groups", "nodes", "top"]),
     ("Commands that change leases", &["acquire", "renew", "release", "yield", "revoke", "apply", "delete"]),
     ("Commands for the cluster", &["cluster", "whoami", "can"]),

@@ -241,6 +241,9 @@ pub(crate) enum Command {
     /// Send heartbeats to show that this node is alive
     #[command(after_help = help::HEARTBEAT)]
     Heartbeat(heartbeat::HeartbeatArgs),
+    /// Hand over the leases of local processes as soon as they crash
+    #[command(after_help = help::GUARD)]
+    Guard(crate::commands::guard::GuardArgs),
     /// Show which nodes are alive
     #[command(after_help = "Example:\n  tenure nodes -l zone=a -w")]
     Nodes(nodes::NodesArgs),

@@ -84,6 +84,7 @@ fn lease_arguments(command: &mut Command) -> Vec<&mut String> {
         Command::Fence(Fence::Postgresql { name, .. }) => vec![name],
         Command::Apply(_)
         | Command::Groups(_)
+        | Command::Guard(_)
         | Command::Nodes(_)
         | Command::Top(_)
         | Command::Mcp(_)

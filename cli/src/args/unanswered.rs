@@ -25,7 +25,7 @@ pub(crate) fn notice(command: &Command) -> Option<impl Fn(&Silence) + Send + Syn
         Command::Exec(exec) => exec.quiet,
         Command::Shards(shards) => shards.hold.quiet,
         Command::Cron(cron) => cron.hold.quiet,
-        Command::Cluster(Cluster::AddMember { .. } | Cluster::Init) | Command::Top(_) => true,
+        Command::Cluster(Cluster::AddMember { .. } | Cluster::Init) | Command::Top(_) | Command::Guard(_) => true,
         _ => false,
     };
     let for_ever = match command {

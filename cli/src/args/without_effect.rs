@@ -84,5 +84,13 @@ impl ForNewLeases {
 
 /// Tells whether a command prints nothing that `--output` could change.
 pub(crate) fn has_no_output(command: &Command) -> bool {
-    matches!(command, Command::Exec(_) | Command::Shards(_) | Command::Cron(_) | Command::Top(_) | Command::Mcp(_))
+    matches!(
+        command,
+        Command::Exec(_)
+            | Command::Shards(_)
+            | Command::Cron(_)
+            | Command::Top(_)
+            | Command::Mcp(_)
+            | Command::Guard(_)
+    )
 }

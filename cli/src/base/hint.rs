@@ -300,6 +300,7 @@ mod tests {
         (include_str!("../commands/exec/args.rs"), &["exec"]),
         (include_str!("../supervise/rules.rs"), &["exec"]),
         (include_str!("../commands/global.rs"), &["list"]),
+        (include_str!("../commands/guard/mod.rs"), &["guard"]),
         (include_str!("../commands/heartbeat.rs"), &["heartbeat"]),
         (include_str!("../commands/hold.rs"), &["acquire", "renew", "release"]),
         (include_str!("../commands/delete.rs"), &["delete"]),

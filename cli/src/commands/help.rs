@@ -95,6 +95,11 @@ Examples:
   tenure heartbeat                              Send heartbeats under this machine's host name
   tenure heartbeat node-1 --label zone=a        Name and label the node
   tenure nodes -w                               Print which nodes are alive";
+pub(crate) const GUARD: &str = "\
+Examples:
+  tenure guard --socket /run/app/guard.sock     Start the application with TENURE_GUARD=/run/app/guard.sock
+  tenure guard --delay 500ms                    Use TENURE_GUARD, and give writes in flight time to finish
+Run the guard with the application's user and credentials, but as a separate service.";
 pub(crate) const KUBECONFIG: &str = "\
 Examples:
   tenure kubeconfig > tenure.kubeconfig

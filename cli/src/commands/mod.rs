@@ -12,6 +12,7 @@ mod ended;
 pub(crate) mod exec;
 pub(crate) mod fence;
 pub(crate) mod global;
+pub(crate) mod guard;
 pub(crate) mod heartbeat;
 pub(crate) mod help;
 pub(crate) mod history;

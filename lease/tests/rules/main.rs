@@ -1,5 +1,6 @@
 //! The rules of leases, each as a test, and a naive table with which the real one must agree.
 
+mod abandon;
 mod balance;
 mod crew;
 mod entries;

@@ -1,0 +1,166 @@
+//! Decides which requests the guard ends, and when. It has no clock and does no I/O.
+//!
+//! **Invariant**: a request becomes due only after the process that registered it has exited, and every connection
+//! under that process's id has closed. Neither proves enough alone: a living process can close its socket, and a forked
+//! child can outlive its parent.
+
+mod pacing;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::Duration,
+};
+
+use self::pacing::Pacing;
+
+/// Numbers the connections in the order in which they were accepted.
+pub(super) type ConnectionId = u64;
+
+/// An acquire request that a process has registered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Request {
+    pub(super) id: String,
+    pub(super) namespace: String,
+    pub(super) name: String,
+    pub(super) holder: String,
+    /// True if a release has the right effect on it, unlike on a heartbeat, a run or a worker.
+    pub(super) is_plain_lease: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    pub(super) requests_per_process: usize,
+    /// Includes the requests of dead processes, until they are finished.
+    pub(super) requests: usize,
+    pub(super) paced_leases: usize,
+}
+
+/// The limit that keeps a request from being registered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Full {
+    Process(usize),
+    Guard(usize),
+}
+
+#[derive(Debug)]
+struct Process {
+    /// The only connection whose requests and exit count.
+    newest: ConnectionId,
+    open: BTreeSet<ConnectionId>,
+    has_exited: bool,
+    requests: BTreeMap<String, Request>,
+}
+
+#[derive(Debug)]
+pub(super) struct Policy {
+    delay: Duration,
+    limits: Limits,
+    processes: HashMap<String, Process>,
+    /// The requests of dead processes, by the time at which they are due.
+    scheduled: BTreeMap<Duration, Vec<Request>>,
+    pacing: Pacing,
+    /// The number of requests that are registered, scheduled or being ended.
+    count: usize,
+}
+
+impl Policy {
+    pub(super) fn new(delay: Duration, limits: Limits) -> Self {
+        let pacing = Pacing::new(limits.paced_leases);
+        Self { delay, limits, processes: HashMap::new(), scheduled: BTreeMap::new(), pacing, count: 0 }
+    }
+
+    /// Adds a connection whose peer's exit can be observed. It replaces the requests of the process's earlier ones.
+    pub(super) fn connect(&mut self, process: &str, connection: ConnectionId) {
+        let new =
+            || Process { newest: connection, open: BTreeSet::new(), has_exited: false, requests: BTreeMap::new() };
+        let process = self.processes.entry(process.to_owned()).or_insert_with(new);
+        process.open.insert(connection);
+        if connection > process.newest {
+            process.newest = connection;
+            process.has_exited = false;
+            self.count -= std::mem::take(&mut process.requests).len();
+        }
+    }
+
+    pub(super) fn add(&mut self, process: &str, connection: ConnectionId, request: Request) -> Result<(), Full> {
+        let Some(process) = self.processes.get_mut(process).filter(|it| it.newest == connection) else { return Ok(()) };
+        if !process.requests.contains_key(&request.id) {
+            if process.requests.len() >= self.limits.requests_per_process {
+                return Err(Full::Process(self.limits.requests_per_process));
+            }
+            if self.count >= self.limits.requests {
+                return Err(Full::Guard(self.limits.requests));
+            }
+            self.count += 1;
+        }
+        process.requests.insert(request.id.clone(), request);
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self, process: &str, request_id: &str) {
+        let removed = self.processes.get_mut(process).and_then(|process| process.requests.remove(request_id));
+        self.count -= usize::from(removed.is_some());
+    }
+
+    /// Notes that every copy of the peer's end of a connection is closed.
+    pub(super) fn closed(&mut self, process: &str, connection: ConnectionId, now: Duration) {
+        if let Some(known) = self.processes.get_mut(process) {
+            known.open.remove(&connection);
+        }
+        self.check(process, now);
+    }
+
+    /// Notes that the process which opened a connection has exited.
+    pub(super) fn exited(&mut self, process: &str, connection: ConnectionId, now: Duration) {
+        if let Some(known) = self.processes.get_mut(process) {
+            known.has_exited |= known.newest == connection;
+        }
+        self.check(process, now);
+    }
+
+    /// Forgets the requests of a process whose death can no longer be proved. They expire as usual.
+    pub(super) fn lose_proof(&mut self, process: &str) {
+        self.count -= self.processes.remove(process).map_or(0, |process| process.requests.len());
+    }
+
+    /// Tells whether the exit of a connection's peer can still make a request due.
+    pub(super) fn awaits_exit(&self, process: &str, connection: ConnectionId) -> bool {
+        self.processes.get(process).is_some_and(|it| it.newest == connection && !it.has_exited)
+    }
+
+    /// Schedules the requests of a process if it is dead.
+    fn check(&mut self, id: &str, now: Duration) {
+        let is_over = |it: &Process| it.open.is_empty() && (it.has_exited || it.requests.is_empty());
+        if !self.processes.get(id).is_some_and(is_over) {
+            return;
+        }
+        let Some(process) = self.processes.remove(id) else { return };
+        // Several requests for one lease, such as permits, are one death.
+        let mut pauses = BTreeMap::new();
+        for request in process.requests.into_values() {
+            let lease = (request.namespace.clone(), request.name.clone());
+            let pause = *pauses.entry(lease).or_insert_with_key(|lease| self.pacing.note_death(lease, now));
+            let due = now.saturating_add(self.delay).saturating_add(pause);
+            self.scheduled.entry(due).or_default().push(request);
+        }
+    }
+
+    pub(super) fn next_due(&self) -> Option<Duration> {
+        self.scheduled.keys().next().copied()
+    }
+
+    /// Returns the requests to end now. The caller must pass their number to [`Self::finish`] afterwards.
+    pub(super) fn take_due(&mut self, now: Duration) -> Vec<Request> {
+        let mut due = Vec::new();
+        while let Some(first) = self.scheduled.first_entry().filter(|first| *first.key() <= now) {
+            due.extend(first.remove());
+        }
+        due
+    }
+
+    pub(super) const fn finish(&mut self, count: usize) {
+        self.count -= count;
+    }
+}
