@@ -340,6 +340,7 @@ step_compose() {
     need_grpcurl
     need_compose
     timeout 1500 bash tests/docker/compose-test.sh
+    timeout 900 bash tests/docker/compose-guard-test.sh
 }
 
 step_compose_upgrade() {

@@ -6,6 +6,7 @@
 #   networks The chart's pods make a cluster with IPv6, IPv4 and both, and its check passes only a whole cluster.
 #   lintian  lintian finds no error and no warning in the package.
 #   systemd  The package is installed, run, upgraded and purged in a container with systemd.
+#   guard    The packaged unit of `tenure guard` hands over the lease of a service that is killed.
 #   pods     The configurations and command lines of the chart make a cluster of containers. No kubelet is involved.
 #
 # TENURE_BIN_DIR names the folder of tenured and tenure. A part that lacks a Docker engine or a privilege is reported
@@ -25,6 +26,9 @@ test_unit() {
     must "the unit is exposed too much" \
         systemd-analyze security --offline=true --threshold=25 packaging/systemd/tenured.service
     say "$(grep -o 'Overall exposure.*[0-9]' "$scratch/last")"
+    cp packaging/systemd/tenure-guard@.service "$scratch/tenure-guard@app.service"
+    must "the guard's unit is exposed too much" \
+        systemd-analyze security --offline=true --threshold=25 "$scratch/tenure-guard@app.service"
 }
 
 test_lintian() {
@@ -283,7 +287,44 @@ test_systemd() {
     remove_containers
 }
 
-[ "$#" -gt 0 ] || set -- unit chart networks lintian systemd pods
+# Prints the code block of docs/guard.md that follows a heading.
+guard_recipe() { sed -n "/^### $1\$/,/^##/p" docs/guard.md | sed -n '/^```sh$/,/^```$/{/^```/!p}'; }
+
+test_guard() {
+    need_docker
+    need_base_image
+    need_debs
+    start_machines machine
+    give_debs machine
+    apt_get install ./tenure.deb
+    on machine sed -i 's/^#bootstrap/bootstrap/; s/^#members/members/' /etc/tenure/tenured.toml
+    must "the replica does not start" on machine systemctl start tenured
+    on machine sh -ec 'useradd --system app
+        for unit in app standby; do
+            printf "[Service]\nUser=app\nExecStart=/usr/bin/tenure elect main --holder $unit\n" \
+                >/etc/systemd/system/$unit.service
+        done'
+    # This replica is on the same machine, and has no TLS.
+    must "the recipe fails" on machine bash -ec "$(guard_recipe systemd |
+        sed -E 's/^TENURE_ENDPOINTS=.*/TENURE_ENDPOINTS=127.0.0.1:7400/; /^TENURE_(CA|CERT|KEY)=/d')"
+    must "systemd cannot load the unit" on machine systemd-analyze verify --man=no tenure-guard@app.service
+    [ ! -s "$scratch/last" ] || fail "systemd warns of the unit: $(cat "$scratch/last")"
+    says() { on machine journalctl --quiet --unit "$1" --grep "$2"; }
+    within 60 "the application does not say that it is guarded" says app "guarded by"
+    within 60 "the application is not elected" says app ELECTED
+    on machine systemctl start standby
+    within 60 "the standby does not see the leader" says standby " app "
+    on machine systemctl kill --signal KILL app
+    within 60 "the standby does not take over" says standby ELECTED
+    must "tenure why fails" on machine tenure why main
+    grep -q "its process died" "$scratch/last" || fail "the guard has not ended the lease: $(cat "$scratch/last")"
+    say "the guard's unit handed over the lease of a killed service"
+    apt_get remove tenure
+    ! on machine systemctl is-active --quiet tenure-guard@app || fail "the guard outlives its package"
+    remove_containers
+}
+
+[ "$#" -gt 0 ] || set -- unit chart networks lintian systemd guard pods
 need_programs
 if [ "$#" = 1 ]; then
     part=$1
