@@ -11,6 +11,7 @@ mod exec;
 mod exec_environment;
 mod exec_survivors;
 mod files;
+mod guard;
 mod guides;
 mod jobs;
 mod mcp;

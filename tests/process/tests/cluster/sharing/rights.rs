@@ -207,3 +207,32 @@ async fn endings_need_the_history_permission_and_only_the_holder_s_user_can_repo
     ensure!(alice.get("default", "gpus").await?.recent_holds.iter().all(|hold| hold.ending.is_none()));
     cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn abandon_needs_the_permission_for_every_item_and_ends_only_the_user_s_own_requests() -> anyhow::Result<()> {
+    let (cluster, [alice, bob, operator, _]) = secured("abandon-rights").await?;
+    let request_id = "secret".to_owned();
+    alice.grant(v1::AcquireRequest { request_id: request_id.clone(), ..api::whole("gpus", "trainer") }).await?;
+    let item = v1::AbandonItem { name: "gpus".into(), holder: "trainer".into(), request_id, ..Default::default() };
+    let abandon = async |api: &Api, items: Vec<v1::AbandonItem>| {
+        let response = api.lease.clone().abandon(v1::AbandonRequest { items }).await?;
+        Ok::<_, Status>(Vec::from_iter(response.into_inner().outcomes()))
+    };
+    let forbidden = v1::AbandonItem { name: "other".into(), ..item.clone() };
+    let without_id = v1::AbandonItem { request_id: String::new(), ..item.clone() };
+    lacks_right(abandon(&operator, vec![item.clone()]).await)?;
+    lacks_right(abandon(&alice, vec![item.clone(), forbidden]).await)?;
+    for invalid in [vec![item.clone(); 513], vec![item.clone(), without_id]] {
+        refused_as(abandon(&alice, invalid).await, Code::InvalidArgument, "INVALID_REQUEST")?;
+    }
+    ensure!(abandon(&operator, Vec::new()).await?.is_empty());
+    ensure!(abandon(&bob, vec![item.clone()]).await? == [Outcome::Barred]);
+    ensure!(alice.get("default", "gpus").await?.holder == "trainer");
+
+    let outcomes = abandon(&alice, vec![item; 512]).await?;
+    ensure!(outcomes[0] == Outcome::Released && outcomes[1..] == [Outcome::AlreadyReleased; 511], "{outcomes:?}");
+    let record = audited(&cluster, |it| it["outcome"] == "ABANDONED").await?;
+    ensure!(record["principal"] == "user:alice" && record["name"] == "gpus" && record["request_id"] == "secret");
+    audited(&cluster, |it| it["principal"] == "user:alice" && it["name"] == "other" && it["allowed"] == false).await?;
+    cluster.passed()
+}
