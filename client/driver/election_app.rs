@@ -13,7 +13,7 @@ use std::{
 use rustix::process::{Resource, Rlimit, setrlimit};
 use tenure_client::{Cancellation, Client, LeaderElection, LeaderState, RunError, RunOutcome, Term};
 use tokio::{
-    signal::unix::{SignalKind, signal},
+    signal::unix::{Signal, SignalKind, signal},
     time::sleep,
 };
 
@@ -63,6 +63,16 @@ fn main() -> Result<(), Box<dyn Error>> {
             return Ok(());
         }
         println!("campaigning");
+        if fault == "lock" {
+            app.work_under_lock(name, holder, &mut terminate).await?;
+            app.client.settled().await;
+            println!("shut down");
+            return Ok(());
+        }
+        if std::env::var_os("TENURE_GUARD").is_some_and(|path| !path.is_empty()) {
+            let election = app.election.clone();
+            thread::spawn(move || print_guard_changes(&election));
+        }
         let shutdown = async {
             terminate.recv().await;
             if fault == "close" {
@@ -77,6 +87,19 @@ fn main() -> Result<(), Box<dyn Error>> {
         println!("shut down");
         Ok(())
     })
+}
+
+/// Prints each change of the `guarded` status. It runs on a thread, because some faults block the runtime.
+fn print_guard_changes(election: &LeaderElection) {
+    let mut was_guarded = false;
+    loop {
+        let guarded = election.status().guarded;
+        if guarded != was_guarded {
+            println!("{}", if guarded { "guarded" } else { "unguarded" });
+            was_guarded = guarded;
+        }
+        thread::sleep(Duration::from_millis(10));
+    }
 }
 
 async fn observe(election: &LeaderElection, is_released: bool) -> Result<(), tenure_client::Error> {
@@ -173,6 +196,28 @@ impl App {
                 Ok(RunOutcome::Cancelled) => return Ok(()),
                 Ok(_) | Err(RunError::StillRunning) => {}
                 Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Works while this process holds the lock, and waits for it again after a loss, until SIGTERM arrives.
+    async fn work_under_lock(
+        &self,
+        name: &str,
+        holder: &str,
+        terminate: &mut Signal,
+    ) -> Result<(), tenure_client::Error> {
+        loop {
+            let lease = tokio::select! {
+                _ = terminate.recv() => return Ok(()),
+                lease = self.client.lease(name).holder(holder).duration(self.duration).acquire() => lease?,
+            };
+            while let Some(time) = Some(now()).filter(|_| lease.is_held()) {
+                println!("working {} {}", time.as_micros(), lease.token());
+                tokio::select! {
+                    _ = terminate.recv() => return lease.release().await,
+                    () = sleep(*STEP) => {}
+                }
             }
         }
     }

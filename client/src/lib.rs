@@ -15,7 +15,7 @@
 //! ```
 //!
 //! # A lock
-//! [`Client::lease`] waits for a lease and returns a guard, which renews it in the background:
+//! [`Client::lease`] waits for a lease and returns a handle, which renews it in the background:
 //!
 //! ```no_run
 //! # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
@@ -94,6 +94,11 @@
 //! # }
 //! ```
 //!
+//! # Handover after a crash
+//! If `TENURE_GUARD` names the socket of a `tenure guard` process, the SDK registers its requests there. The guard ends
+//! them as soon as this process has died, so successors do not wait for the leases to expire. An absent or frozen guard
+//! fails and delays no call. [`ElectionStatus::guarded`] shows the state, and [`LeaseBuilder::guarded`] opts out.
+//!
 //! # Single calls
 //! [`Client::get`], [`list`](Client::list), [`watch`](Client::watch), [`put`](Client::put),
 //! [`delete`](Client::delete), [`release`](Client::release), [`revoke`](Client::revoke),
@@ -137,6 +142,7 @@ mod first_release;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
+mod guard;
 mod held;
 mod raw;
 mod recipes;
@@ -167,6 +173,8 @@ pub use calls::{
 };
 #[doc(hidden)]
 pub use first_release::*;
+#[doc(hidden)]
+pub use guard::registry::GuardNotice;
 #[doc(hidden)]
 pub use held::report::StopCause;
 pub use held::{

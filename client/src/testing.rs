@@ -96,7 +96,7 @@ impl TestServer {
 
     /// Returns a builder for a client of this server, to set timeouts, for example.
     pub fn client_builder(&self) -> ClientBuilder {
-        Client::builder().endpoints([self.endpoint()])
+        Client::builder().endpoints([self.endpoint()]).guarded(false)
     }
 
     /// Takes the lease `NAME` or `NAMESPACE/NAME` away from its holder, and returns the revoked token. The next waiter

@@ -1,8 +1,8 @@
 //! The client and its settings.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{ffi::OsString, path::PathBuf, sync::Arc, time::Duration};
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
         secrets::without_credentials,
         setters::setters,
     },
+    guard::registry::{GuardNotice, Registry},
     held::{
         keepalive::{Keepalive, SharedKeepalive},
         lease::MAX_RELEASES,
@@ -130,6 +131,13 @@ impl Client {
         discovery::discover(&self.raw).await
     }
 
+    /// Returns the changes in whether `tenure guard` covers this process, or `None` if this client does not register.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn guard_notices(&self) -> Option<watch::Receiver<Option<GuardNotice>>> {
+        self.transport().guard.map(Registry::notices)
+    }
+
     /// Waits until no release is under way in the background. Such releases give back the place in a queue, or the
     /// grant, of an attempt that was dropped or has failed, and complete a [`Lease::release`](crate::Lease::release)
     /// that was dropped.
@@ -170,6 +178,8 @@ pub struct ClientBuilder {
     discover: bool,
     strict_writes: bool,
     silence: SilenceListener,
+    guarded: bool,
+    guard_socket: Option<PathBuf>,
 }
 
 impl Default for ClientBuilder {
@@ -186,6 +196,8 @@ impl Default for ClientBuilder {
             discover: false,
             strict_writes: false,
             silence: SilenceListener::default(),
+            guarded: true,
+            guard_socket: None,
         }
     }
 }
@@ -277,13 +289,19 @@ impl ClientBuilder {
         clock(clock: Arc<dyn Clock>) => clock = Some(clock);
         /// Sets the seed of all random choices, which makes jitter, the order of the endpoints and request ids
         /// repeatable. Two clients at the same time must not share a seed, because their request ids would
-        /// collide. Default: a random one.
+        /// collide. A client with a seed is never [guarded](Self::guarded). Default: a random one.
         seed(seed: u64) => seed = Some(seed);
+        /// Sets whether this client registers its leases with the `tenure guard` that `TENURE_GUARD` names. With
+        /// `false`, none of them is [guarded](crate::LeaseBuilder::guarded). Default: yes.
+        guarded(guarded: bool) => guarded = guarded;
+        /// Sets the socket of `tenure guard` in place of `TENURE_GUARD`, for tests.
+        #[doc(hidden)]
+        guard_socket(path: impl Into<PathBuf>) => guard_socket = Some(path.into());
     }
 
     /// Sets the function that makes connections, for example through a proxy or in a simulation. It is called for each
     /// new connection, on the tokio runtime that uses it. The channel must connect lazily, and reconnect by itself.
-    /// Default: the TCP of this machine.
+    /// Such a client is never [guarded](Self::guarded). Default: the TCP of this machine.
     #[cfg_attr(not(feature = "raw"), doc(hidden), deprecated(note = "enable the feature `raw`"))]
     pub fn dial(
         mut self,
@@ -312,6 +330,7 @@ impl ClientBuilder {
             }
             Dial { tls: None, .. } => {}
         }
+        let guard = self.guard_path(|| std::env::var_os("TENURE_GUARD")).map(|path| Registry::at(&path));
         let random = self.seed.map_or_else(Random::from_os, Random::seeded);
         let limits =
             Limits { lookup: self.connect_timeout, connect: self.connect_timeout, handshake: self.attempt_timeout };
@@ -336,8 +355,18 @@ impl ClientBuilder {
             companion: CompanionTask::new(self.discover.then_some(discovery::spawn)),
             cleanups: TaskTracker::new(),
             late_releases: Arc::new(Semaphore::new(MAX_RELEASES)),
+            guard,
         };
         Ok(Client { raw: RawClient::new(Arc::new(transport)), keepalive: Arc::default(), workers: Arc::default() })
+    }
+
+    /// Returns the socket of the guard, or `None` if this client does not register.
+    fn guard_path(&self, variable: impl FnOnce() -> Option<OsString>) -> Option<PathBuf> {
+        // A seed repeats request ids after a restart, so the guard could end the leases of the new process.
+        if !self.guarded || self.seed.is_some() || self.dial.make.is_some() {
+            return None;
+        }
+        self.guard_socket.clone().or_else(|| variable().map(PathBuf::from)).filter(|path| !path.as_os_str().is_empty())
     }
 }
 
@@ -360,6 +389,19 @@ mod tests {
     fn endpoints_may_be_written_with_spaces_and_empty_items() {
         assert_eq!(split_endpoints(" a:1, b:2,,"), ["a:1", "b:2"]);
         assert_eq!(split_endpoints(" , ").len(), 3, "the endpoints of tenured dev");
+    }
+
+    #[test]
+    fn variable_names_the_guard_unless_the_client_is_excluded() {
+        let path = |builder: ClientBuilder, value: &str| builder.guard_path(|| Some(value.into()));
+        assert_eq!(path(Client::builder(), "/run/guard"), Some("/run/guard".into()));
+        assert_eq!(path(Client::builder(), ""), None);
+        assert_eq!(Client::builder().guard_path(|| None), None);
+        let mut dialing = Client::builder();
+        dialing.dial.make = Some(Arc::new(tonic::transport::Endpoint::connect_lazy));
+        for excluded in [Client::builder().guarded(false), Client::builder().seed(1), dialing] {
+            assert_eq!(path(excluded, "/run/guard"), None);
+        }
     }
 
     #[tokio::test]

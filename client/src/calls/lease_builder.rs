@@ -7,6 +7,7 @@ use tenure_proto::v1::AcquireRequest;
 use crate::{
     base::{cause::Cause, error::Error, info::LeaseInfo, setters::setters},
     calls::client::Client,
+    guard::{protocol::Kind, registration::Registrar},
     held::{
         attempt::{LeaseAttempt, Step, Wait},
         hold::{Terms, safe_duration},
@@ -36,6 +37,8 @@ pub struct LeaseBuilder {
     jitter: f64,
     claim_first: bool,
     release_on_panic: bool,
+    pub(crate) guarded: bool,
+    pub(crate) is_heartbeat: bool,
 }
 
 /// The answer to [`LeaseBuilder::try_acquire`].
@@ -72,6 +75,8 @@ impl Client {
             jitter: 0.0,
             claim_first: true,
             release_on_panic: false,
+            guarded: true,
+            is_heartbeat: false,
         }
     }
 }
@@ -139,9 +144,16 @@ impl LeaseBuilder {
         /// time, but the grant runs out after 2 s if the program drops it, ends or blocks the runtime in its first
         /// 50 ms. Default: yes.
         claim_first(claim_first: bool) => claim_first = claim_first;
-        /// Sets whether a panic that drops the guard releases the lease, with a failure as its result. Set it only if
-        /// no work outlives the guard, such as a thread or a spawned task. Default: no, the lease runs out.
+        /// Sets whether a panic that drops the handle releases the lease, with a failure as its result. Set it only if
+        /// no work outlives the handle, such as a thread or a spawned task. Default: no, the lease runs out.
         release_on_panic(release: bool) => release_on_panic = release;
+        /// Sets whether `tenure guard` ends the lease as soon as this process has died, if `TENURE_GUARD` is set. Set
+        /// it to false if the lease protects something that outlives this process, such as a child process or an
+        /// address. Default: yes.
+        ///
+        /// A lease with a [`request_id`](Self::request_id) is never guarded, nor is a shard worker that
+        /// [reclaims](Self::reclaim). A [`Lease`] that is dropped without a panic is no longer guarded.
+        guarded(guarded: bool) => guarded = guarded;
     }
 
     /// Asks as a reader: any number of readers hold the lease at once, but none beside a holder of the whole lease.
@@ -215,7 +227,14 @@ impl LeaseBuilder {
     pub fn begin(self) -> Result<LeaseAttempt, Error> {
         let (terms, request) = (self.terms()?, self.wire_request()?);
         let (raw, keepalive) = (self.client.raw_calls().clone(), self.client.keepalive());
-        Ok(LeaseAttempt::new(raw, keepalive, request, self.duration, terms, self.wait))
+        let registrar = self.registrar(&request);
+        Ok(LeaseAttempt::new(raw, keepalive, request, self.duration, terms, self.wait, registrar))
+    }
+
+    /// Returns how a request is registered with `tenure guard`, or `None` if it is not.
+    pub(crate) fn registrar(&self, request: &AcquireRequest) -> Option<Registrar> {
+        let registry = self.client.transport().guard.filter(|_| self.guarded)?;
+        Some(Registrar { registry, kind: Kind::of(request, self.is_heartbeat)? })
     }
 
     /// Returns the request with the duration and the options, which must have been checked.

@@ -1,7 +1,7 @@
-//! One attempt to get a lease: the queue, the claim of a grant from the queue, and the guard.
+//! One attempt to get a lease: the queue, the claim of a grant from the queue, and the handle.
 //!
-//! **Invariant**: a guard always has a live token and a deadline that counts from before the send of its request. A
-//! grant that no guard takes over is released.
+//! **Invariant**: a handle always has a live token and a deadline that counts from before the send of its request. A
+//! grant that no handle takes over is released.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,6 +18,7 @@ use crate::{
         error::{Error, Failure},
         info::{EndReason, LeaseInfo},
     },
+    guard::registration::{Registrar, Registration},
     held::{
         hold::{CLAIM_DELAY, Hold, HoldKey, Terms, claim_urgency, may_act_before_claim},
         keepalive::{FirstRenewal, Keepalive},
@@ -72,6 +73,9 @@ pub struct LeaseAttempt {
     number: Option<u32>,
     /// Set if the last grant has shown failures in a row.
     follows_failure: bool,
+    registrar: Option<Registrar>,
+    /// The registration of the request that was answered last, until a [`Lease`] or a release takes it over.
+    registration: Registration,
     state: State,
 }
 
@@ -92,6 +96,7 @@ impl LeaseAttempt {
         duration: Duration,
         terms: Terms,
         wait: Wait,
+        registrar: Option<Registrar>,
     ) -> Self {
         let begun = raw.transport().clock.readings();
         Self {
@@ -105,6 +110,8 @@ impl LeaseAttempt {
             deadline: None,
             number: None,
             follows_failure: false,
+            registrar,
+            registration: Registration::default(),
             state: State::Begin,
         }
     }
@@ -129,11 +136,12 @@ impl LeaseAttempt {
                     self.state = State::Acquiring(Box::new(self.acquire()));
                 }
                 State::Acquiring(stream) => {
-                    let answer = match stream.next().await {
+                    let answer = match stream.next().await.inspect_err(|it| stream.registration().end_if_rejected(it)) {
                         Ok(answer) => answer,
                         Err(error) => return Err(self.failed(error)),
                     };
                     let (sent, attempt_sent) = (stream.sent(), stream.attempt_sent());
+                    self.registration = stream.registration().clone();
                     if let Some(step) = self.decide(answer.and_then(|answer| answer.result), sent, attempt_sent)? {
                         return Ok(step);
                     }
@@ -180,7 +188,7 @@ impl LeaseAttempt {
                     )
                 {
                     let claim = FirstRenewal::At(now().plus(CLAIM_DELAY.min(self.terms.renew_every / 4)));
-                    return Ok(Some(Step::Held(self.guard(lease.token, attempt_sent, valid_for, yield_in, claim))));
+                    return Ok(Some(Step::Held(self.lease(lease.token, attempt_sent, valid_for, yield_in, claim))));
                 }
                 // After a grant that took long, little of its duration is left: renew it before relying on it.
                 let late = now().elapsed_max(sent) > self.duration / 2;
@@ -227,8 +235,14 @@ impl LeaseAttempt {
     pub async fn give_up(mut self) -> Result<(), Error> {
         match std::mem::replace(&mut self.state, State::Decided) {
             State::Acquiring(stream) if stream.is_undecided() => (*stream).give_up().await,
-            State::Claiming(token, _) => self.raw.release_hedged(self.release_of(token)).await.map(drop),
-            State::Begin | State::Acquiring(_) | State::Decided => Ok(()),
+            State::Acquiring(stream) => {
+                stream.registration().end();
+                Ok(())
+            }
+            State::Claiming(token, _) => {
+                self.registration.end_if_released(self.raw.release_hedged(self.release_of(token)).await.map(drop))
+            }
+            State::Begin | State::Decided => Ok(()),
         }
     }
 
@@ -245,7 +259,7 @@ impl LeaseAttempt {
     fn acquire(&self) -> AcquireStream {
         let mut request = self.request.clone();
         request.wait_for = self.rest_of_wait().and_then(|rest| rest.try_into().ok());
-        self.raw.acquire(request)
+        self.raw.acquire(request).registered_by(self.registrar)
     }
 
     fn since(&self, time: Readings) -> Duration {
@@ -292,6 +306,8 @@ impl LeaseAttempt {
                 // A preempted grant would keep the others waiting until it runs out.
                 if convert::end_reason(lost.reason) == Some(EndReason::Preempted) {
                     self.release_in_background();
+                } else {
+                    self.registration.end();
                 }
                 // The claim came too late, and the lease went to the next waiter. Try again with a new request.
                 self.request.request_id.clear();
@@ -324,12 +340,12 @@ impl LeaseAttempt {
         self.failed(Error::OutcomeUnknown(Box::new(failure)))
     }
 
-    /// Makes the guard of a lease. `sent` is the time before the request was sent that was answered with `duration`.
+    /// Makes the handle of a lease. `sent` is the time before the request was sent that was answered with `duration`.
     fn held(&mut self, token: u64, sent: Readings, duration: Duration, yield_in: Option<Duration>) -> Lease {
-        self.guard(token, sent, duration, yield_in, FirstRenewal::IntervalAfter(sent))
+        self.lease(token, sent, duration, yield_in, FirstRenewal::IntervalAfter(sent))
     }
 
-    fn guard(
+    fn lease(
         &mut self,
         token: u64,
         sent: Readings,
@@ -340,7 +356,8 @@ impl LeaseAttempt {
         self.state = State::Decided;
         let AcquireRequest { namespace, name, holder, .. } = self.request.clone();
         let clock = Arc::clone(&self.raw.transport().clock);
-        let hold = Hold::new(HoldKey { namespace, name, holder, token }, self.terms, clock, sent, duration);
+        let mut hold = Hold::new(HoldKey { namespace, name, holder, token }, self.terms, clock, sent, duration);
+        hold.registration = std::mem::take(&mut self.registration);
         hold.note_yield(sent, yield_in);
         Lease::keep(self.raw.clone(), Arc::clone(&self.keepalive), hold, self.number, first)
             .with_due_time(convert::time(self.request.due_time))
@@ -358,6 +375,7 @@ impl LeaseAttempt {
 
     fn release_in_background(&mut self) {
         let state = std::mem::replace(&mut self.state, State::Decided);
+        let registration = std::mem::take(&mut self.registration);
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let cleanups = &self.raw.transport().cleanups;
         match state {
@@ -366,9 +384,11 @@ impl LeaseAttempt {
             }
             State::Claiming(token, _) => {
                 let (raw, request) = (self.raw.clone(), self.release_of(token));
-                cleanups.spawn_on(async move { raw.release_hedged(request).await }, &runtime);
+                let release = async move { registration.end_if_released(raw.release_hedged(request).await) };
+                cleanups.spawn_on(release, &runtime);
             }
-            State::Begin | State::Acquiring(_) | State::Decided => {}
+            State::Acquiring(stream) => stream.registration().end(),
+            State::Begin | State::Decided => {}
         }
     }
 

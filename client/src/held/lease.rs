@@ -1,7 +1,7 @@
-//! The guard of a held lease, which renews itself.
+//! The handle of a held lease, which renews itself.
 //!
-//! **Invariant**: the guard never says that the lease is held after its deadline, whatever paused, suspended or cut off
-//! this process in between. It reads the clock on every question.
+//! **Invariant**: the handle never says that the lease is held after its deadline, whatever paused, suspended or cut
+//! off this process in between. It reads the clock on every question.
 
 use std::{
     sync::{
@@ -22,6 +22,7 @@ use crate::{
         info::{EndReason, HoldResult},
         timer_thread::Timer,
     },
+    guard::registration::Registration,
     held::{
         cancellation::Cancellation,
         given_up::{is_unanswered, release_until_answered, send_report},
@@ -42,13 +43,13 @@ const MAX_REPORT_WAIT: Duration = Duration::from_millis(500);
 /// - Send [`Lease::token`] with every write that matters, so that its receiver can refuse an earlier holder
 ///   ([`FencedWriter`](crate::FencedWriter)).
 /// - Finish the work and release the lease when [`Lease::yield_requested`] returns.
-/// - End with [`Lease::release`], which hands the lease over at once. Dropping the guard only stops the renewals:
+/// - End with [`Lease::release`], which hands the lease over at once. Dropping the handle only stops the renewals:
 ///   nobody else gets the lease before it runs out. The same holds for a panic, unless
 ///   [`release_on_panic`](crate::LeaseBuilder::release_on_panic) is set.
 /// - Release it after a loss too, once the work has ended: the cluster keeps a hold through an outage, and the next
 ///   holder would wait for it. A lost leadership, run or shard that is dropped is released after its deadline.
 #[derive(Debug)]
-#[must_use = "dropping the guard stops the renewals"]
+#[must_use = "dropping the handle stops the renewals"]
 pub struct Lease {
     raw: RawClient,
     keepalive: Arc<Keepalive>,
@@ -61,7 +62,7 @@ pub struct Lease {
     next_due: AtomicI64,
     /// The number of the newest data. Its lock makes newer data wait for the answer to older data.
     data_sequence: Mutex<u64>,
-    /// Set if a hold that was given up is released when the guard is dropped.
+    /// Set if a hold that was given up is released when the handle is dropped.
     releases_after_loss: bool,
     /// Set if the grant has shown failures in a row, which only a success ends.
     follows_failure: bool,
@@ -414,13 +415,13 @@ impl Lease {
         let was_held = self.hold.lost().is_none();
         let is_given_up = self.hold.is_given_up();
         self.end(LostReason::Released);
-        Release { raw: self.raw.clone(), request, is_given_up, was_held }
+        Release { raw: self.raw.clone(), request, registration: self.hold.registration.clone(), is_given_up, was_held }
     }
 
     /// Stops the renewals, and leaves the lease to expire.
     pub(crate) fn abandon(&self, releases_after_loss: bool) {
         if releases_after_loss && self.hold.is_given_up() {
-            // Work may outlive the guard, and has until the deadline to stop.
+            // Work may outlive the handle, and has until the deadline to stop.
             release_until_answered(&self.raw, release_of(&self.hold), self.remaining());
         }
         self.end(LostReason::Dropped);
@@ -434,6 +435,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
+        self.hold.registration.note_dropped_handle();
         if self.hold.terms.release_on_panic && std::thread::panicking() && self.is_held() {
             self.end(LostReason::Dropped);
             self.set_result(HoldResult::failure(0, "panic"));
@@ -448,13 +450,14 @@ impl Drop for Lease {
 struct Release {
     raw: RawClient,
     request: ReleaseRequest,
+    registration: Registration,
     is_given_up: bool,
     was_held: bool,
 }
 
 impl Release {
     async fn send(self) -> Result<(), Error> {
-        let released = self.raw.release_hedged(self.request.clone()).await;
+        let released = self.registration.end_if_released(self.raw.release_hedged(self.request.clone()).await);
         if self.was_held && matches!(released, Ok(Released::Before)) {
             let ReleaseRequest { namespace, name, token, .. } = &self.request;
             tracing::warn!(target: "tenure_client::lease", namespace, name, token, "the lease had ended before its release, so it was probably lost");
@@ -501,7 +504,7 @@ pub(crate) async fn release_holds(raw: &RawClient, keepalive: &Keepalive, holds:
         let (own, share) = (raw.clone(), share.to_vec());
         raw.transport().cleanups.spawn(async move {
             for hold in share {
-                own.release_hedged(release_of(&hold)).await?;
+                hold.registration.end_if_released(own.release_hedged(release_of(&hold)).await)?;
             }
             Ok(())
         })

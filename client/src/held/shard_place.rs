@@ -48,6 +48,7 @@ impl Place {
             worker,
         };
         if let Err(error) = place.read().await {
+            place.worker.registration.end_if_rejected(&error);
             if !place.stream.is_undecided() {
                 place.worker.has_no_place();
             }

@@ -1,6 +1,6 @@
 //! The shards of one worker, from their offer until the program takes them, and the ways in which a worker ends.
 //!
-//! **Invariant**: at most one guard of a number is held. The place ends before a worker that stops releases a shard,
+//! **Invariant**: at most one handle of a number is held. The place ends before a worker that stops releases a shard,
 //! which would come back to it otherwise.
 
 use std::{
@@ -19,6 +19,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     base::{clock::Readings, convert, error::Error, info::EndReason},
+    guard::registration::Registration,
     held::{
         hold::{Hold, HoldKey, LostReason, Terms},
         keepalive::{FirstRenewal, Keepalive},
@@ -61,6 +62,8 @@ pub(crate) struct Worker {
     pub(crate) claims: TaskTracker,
     /// The request that ends the place.
     place: ReleaseRequest,
+    /// The registration with `tenure guard`, which covers the place and all shards.
+    pub(crate) registration: Registration,
     terms: Terms,
     drain: Duration,
     state: Mutex<State>,
@@ -82,13 +85,20 @@ struct State {
 }
 
 impl Worker {
-    pub(crate) fn new(raw: &RawClient, keepalive: Arc<Keepalive>, request: &AcquireRequest, terms: Terms) -> Arc<Self> {
+    pub(crate) fn new(
+        raw: &RawClient,
+        keepalive: Arc<Keepalive>,
+        request: &AcquireRequest,
+        terms: Terms,
+        registration: Registration,
+    ) -> Arc<Self> {
         Arc::new(Self {
             raw: raw.clone(),
             keepalive,
             stopped: CancellationToken::new(),
             claims: TaskTracker::new(),
             place: release_of(request.clone()),
+            registration,
             terms,
             drain: convert::duration(request.drain).unwrap_or(DEFAULT_DRAIN),
             state: Mutex::default(),
@@ -213,6 +223,8 @@ impl Worker {
             state.failure = Some(error);
             self.stopped.cancel();
         }
+        drop(state);
+        self.registration.expire();
     }
 
     /// Stops the worker because of an error, and leaves in the background.
@@ -237,7 +249,9 @@ impl Worker {
         self.stopped.cancel();
         drop(state);
         self.note_closing();
+        self.registration.expire();
         if ending == Ending::Keep {
+            self.registration.end();
             drop(self.take_untaken());
             self.holds().iter().for_each(|hold| self.lose(hold, LostReason::Dropped));
         }
@@ -246,6 +260,7 @@ impl Worker {
 
     /// Stops the worker without a runtime. Its place, and the shards that the program has not taken, run out.
     pub(crate) fn abandon(&self) {
+        self.registration.expire();
         self.stopped.cancel();
         drop(self.take_untaken());
         self.note_closing();
@@ -270,7 +285,11 @@ impl Worker {
         let released = release_holds(&self.raw, &self.keepalive, &holds).await;
         self.claims.close();
         self.claims.wait().await;
-        place.and(released)
+        let result = place.and(released);
+        if result.is_ok() && self.holds().iter().all(|hold| hold.until_deadline().is_zero()) {
+            self.registration.end();
+        }
+        result
     }
 
     async fn end_place(&self) -> Result<(), Error> {

@@ -19,6 +19,7 @@ use crate::{
         convert::duration,
         error::{Conclusion, Error, Failure},
     },
+    guard::registration::{Registrar, Registration},
     raw::{
         bid::{ignored_field, too_old},
         client::RawClient,
@@ -65,6 +66,9 @@ pub struct AcquireStream {
     unwanted: Option<(&'static str, JoinHandle<bool>)>,
     /// A rejection that followed an attempt in doubt, and the release which tells whether that attempt was barred.
     rejected: Option<(Box<Failure>, JoinHandle<bool>)>,
+    /// Registers each request id with `tenure guard`. Raw calls have none.
+    registrar: Option<Registrar>,
+    registration: Registration,
 }
 
 impl RawClient {
@@ -102,6 +106,8 @@ impl RawClient {
             decided: false,
             unwanted: None,
             rejected: None,
+            registrar: None,
+            registration: Registration::default(),
         }
     }
 }
@@ -212,6 +218,8 @@ impl AcquireStream {
                 // The new id is free-form, so that nothing can overtake it.
                 self.request.request_id = transport.random.uuid();
                 self.sent = transport.clock.readings();
+                self.registration.end();
+                self.register();
                 self.repeated = false;
                 self.retry.begin_wait();
                 self.stream = None;
@@ -220,7 +228,7 @@ impl AcquireStream {
             self.decided = !matches!(answer.result, Some(Answer::Queued(_) | Answer::Offered(_)));
             if self.decided {
                 self.read_to_the_end();
-                self.bar_late_attempts(&answer);
+                self.finish_ungranted(&answer);
                 self.unwanted = self.release_if_unwanted(&answer);
                 if self.unwanted.is_some() {
                     break;
@@ -261,9 +269,25 @@ impl AcquireStream {
         // The stream goes first, so that no grant is on its way to a caller that has left.
         drop(self.stream);
         if !self.retry.may_be_sent() {
+            self.registration.end();
             return Ok(());
         }
-        self.raw.release_hedged(release_of(self.request)).await.map(drop)
+        self.registration.end_if_released(self.raw.release_hedged(release_of(self.request)).await.map(drop))
+    }
+
+    /// Registers the request id, and any that replaces it, with `tenure guard`.
+    pub(crate) fn registered_by(mut self, registrar: Option<Registrar>) -> Self {
+        self.registrar = registrar;
+        self.register();
+        self
+    }
+
+    fn register(&mut self) {
+        self.registration = self.registrar.map(|registrar| registrar.register(&self.request)).unwrap_or_default();
+    }
+
+    pub(crate) fn registration(&self) -> &Registration {
+        &self.registration
     }
 
     /// Tells whether the cluster may hold something for this call that the caller has not taken.
@@ -329,11 +353,13 @@ impl AcquireStream {
         }
     }
 
-    /// Prevents, after a denial, a grant to an attempt that was cut off and may still arrive. Nobody would take that
-    /// grant, and it would keep others waiting until it ends unclaimed.
-    fn bar_late_attempts(&self, answer: &AcquireResponse) {
-        if self.own_id && self.repeated && matches!(answer.result, Some(Answer::Denied(_))) {
-            self.release_request();
+    /// Ends a request that was decided without a grant. After a denial, an attempt that was cut off may still arrive,
+    /// so it is barred. Nobody would take its grant, which would keep others waiting until it ends unclaimed.
+    fn finish_ungranted(&self, answer: &AcquireResponse) {
+        match answer.result {
+            Some(Answer::Denied(_)) if self.own_id && self.repeated => drop(self.release_request()),
+            Some(Answer::Denied(_) | Answer::Ended(_)) => self.registration.end(),
+            _ => {}
         }
     }
 
@@ -341,7 +367,10 @@ impl AcquireStream {
     fn release_request(&self) -> JoinHandle<bool> {
         let raw = self.raw.clone();
         let request = release_of(self.request.clone());
-        let release = async move { raw.release(request).await.is_ok_and(|it| it.outcome() == Outcome::Barred) };
+        let registration = self.registration.clone();
+        let release = async move {
+            registration.end_if_released(raw.release(request).await).is_ok_and(|it| it.outcome() == Outcome::Barred)
+        };
         self.raw.transport().cleanups.spawn(release)
     }
 

@@ -17,6 +17,7 @@ use crate::{
         client::Client,
         lease_builder::{DEFAULT_NAMESPACE, LeaseBuilder},
     },
+    guard::registry::Registry,
     held::attempt::Step,
     raw::bid::Bid,
     recipes::{
@@ -54,6 +55,7 @@ pub struct ElectionBuilder {
     check_interval: Duration,
     check_timeout: Option<Duration>,
     check_failures: u32,
+    guarded: bool,
 }
 
 impl Client {
@@ -78,6 +80,7 @@ impl Client {
             check_interval: SECOND,
             check_timeout: None,
             check_failures: 1,
+            guarded: true,
         }
     }
 }
@@ -121,6 +124,10 @@ impl ElectionBuilder {
         /// Sets the number of consecutive failed health checks after which a leader steps down. A standby leaves the
         /// queue after one. Default: 1.
         health_check_failures(failures: u32) => check_failures = failures;
+        /// Sets whether `tenure guard` ends the lease as soon as this process has died, if `TENURE_GUARD` is set. Set
+        /// it to false if the lease protects something that outlives this process, such as a child process or an
+        /// address. Default: yes.
+        guarded(guarded: bool) => guarded = guarded;
     }
 
     /// Lets this candidate lead only while `check` returns `Ok`. An unhealthy leader cancels its work and resigns, and
@@ -177,7 +184,7 @@ impl ElectionBuilder {
             failures: self.check_failures,
         });
         let holder = self.holder.unwrap_or_else(|| self.client.unique_holder());
-        let Self { client, namespace, name, data, duration, bid, release_on_panic, .. } = self;
+        let Self { client, namespace, name, data, duration, bid, release_on_panic, guarded, .. } = self;
         Ok(LeaderElection {
             client,
             namespace,
@@ -190,6 +197,7 @@ impl ElectionBuilder {
             bid,
             release_on_panic,
             health_check,
+            guarded,
             tracker: Arc::default(),
         })
     }
@@ -210,6 +218,7 @@ pub struct LeaderElection {
     bid: Bid,
     pub(super) release_on_panic: Option<bool>,
     pub(super) health_check: Option<HealthCheck>,
+    guarded: bool,
     pub(super) tracker: Arc<Tracker>,
 }
 
@@ -283,6 +292,7 @@ impl LeaderElection {
             .label("tenure.dev/kind", "election")
             .stop_before(self.duration - self.renew_deadline)
             .renew_every(self.retry_period)
+            .guarded(self.guarded)
     }
 
     /// Watches who leads: first the present state, then every change.
@@ -311,13 +321,13 @@ impl LeaderElection {
     /// Tells whether this candidate leads. It reads the clock, and sends nothing.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.status().state == ElectionState::Leading
+        self.tracker.status(false).state == ElectionState::Leading
     }
 
     /// Returns the state of this candidate, for metrics and status pages. It reads the clock, and sends nothing.
     #[must_use]
     pub fn status(&self) -> ElectionStatus {
-        self.tracker.status()
+        self.tracker.status(self.guarded && self.client.transport().guard.is_some_and(Registry::is_guarded))
     }
 
     /// Checks for work that outlives its lease, for a liveness probe. A standby is healthy, and so is a candidate that

@@ -45,6 +45,9 @@ pub struct ElectionStatus {
     pub terms: u64,
     /// Why its last attempt to campaign failed. It is cleared when the candidate is queued or elected.
     pub last_error: Option<Error>,
+    /// True if this candidate is [guarded](crate::ElectionBuilder::guarded) and `tenure guard` has accepted this
+    /// process, so that a successor takes over as soon as it dies. The SDK connects to the guard at its first request.
+    pub guarded: bool,
 }
 
 /// The failure of [`LeaderElection::check_health`](crate::LeaderElection::check_health).
@@ -116,7 +119,7 @@ impl Tracker {
         Unhealthy(self)
     }
 
-    pub(super) fn status(&self) -> ElectionStatus {
+    pub(super) fn status(&self, guarded: bool) -> ElectionStatus {
         let tracked = self.lock();
         let newest = tracked.unreleased().last();
         let remaining = newest.as_ref().map(|hold| hold.until_give_up()).unwrap_or_default();
@@ -128,7 +131,14 @@ impl Tracker {
             None => ElectionState::Idle,
         };
         let token = newest.filter(|_| state == ElectionState::Leading).map(|hold| hold.token);
-        ElectionStatus { state, token, remaining, terms: tracked.terms, last_error: tracked.last_error.clone() }
+        ElectionStatus {
+            state,
+            token,
+            remaining,
+            terms: tracked.terms,
+            last_error: tracked.last_error.clone(),
+            guarded,
+        }
     }
 
     pub(super) fn check_health(&self, tolerance: Duration) -> Result<(), StuckLeader> {

@@ -46,7 +46,8 @@ impl Client {
     pub fn heartbeat(&self, node: impl Into<String>) -> HeartbeatBuilder {
         let node =
             Some(node.into()).filter(|node| !node.is_empty()).unwrap_or_else(|| host_name().to_ascii_lowercase());
-        let lease = self.lease(&node).namespace(NODES_NAMESPACE).holder(node).reclaim(true).wait_forever();
+        let mut lease = self.lease(&node).namespace(NODES_NAMESPACE).holder(node).reclaim(true).wait_forever();
+        lease.is_heartbeat = true;
         HeartbeatBuilder { lease, duration: DEFAULT_DURATION, renew_every: None }
     }
 }
@@ -101,6 +102,14 @@ impl HeartbeatBuilder {
     /// third.
     pub fn renew_every(mut self, interval: Duration) -> Self {
         self.renew_every = Some(interval);
+        self
+    }
+
+    /// Sets whether `tenure guard` ends the lease as soon as this process has died, if `TENURE_GUARD` is set. Set it
+    /// to false if the lease protects something that outlives this process, such as a child process or an address.
+    /// Default: yes.
+    pub fn guarded(mut self, guarded: bool) -> Self {
+        self.lease = self.lease.guarded(guarded);
         self
     }
 
@@ -195,6 +204,11 @@ impl Drop for Heartbeat {
     fn drop(&mut self) {
         // After stop() there is no task any more.
         if let Some(task) = &self.task {
+            // The process may exit before the aborted task drops its lease.
+            let hold = self.hold.borrow().clone();
+            if let Some(hold) = hold {
+                hold.registration.note_dropped_handle();
+            }
             task.abort();
         }
     }

@@ -138,7 +138,7 @@ pub struct LeaseSetAttempt {
     wanted: Vec<(usize, LeaseBuilder)>,
     limit: Option<Duration>,
     begun: Readings,
-    /// The guards of the first leases of `wanted`.
+    /// The handles of the first leases of `wanted`.
     held: Vec<Lease>,
     /// The attempt for the lease that comes after those.
     attempt: Option<LeaseAttempt>,
@@ -246,13 +246,14 @@ impl LeaseSetAttempt {
         let mut lease = wanted.clone();
         lease.wait = wait;
         // A request id of the caller is granted only once, and the attempt may have to begin again.
+        wanted.guarded &= wanted.request.request_id.is_empty();
         wanted.request.request_id.clear();
         lease.begin()
     }
 
     fn abandon(&mut self, then: AfterReleases) {
         if bug!("bug_acquire_all_keeps_part") && !matches!(then, AfterReleases::BeginAgain) {
-            // A call that fails goes on renewing the leases that it got, and its caller has no guard of them.
+            // A call that fails goes on renewing the leases that it got, and its caller has no handle of them.
             self.held.drain(..).for_each(std::mem::forget);
         }
         self.release_all();

@@ -61,11 +61,13 @@ impl LeaseBuilder {
         }
         self.bid.shards = Some(count);
         let (terms, mut request) = (self.terms()?, self.wire_request()?);
+        let registrar = self.registrar(&request);
         if request.request_id.is_empty() {
             // A numbered id would be overtaken by the later requests of this client.
             request.request_id = self.client.transport().random.uuid();
         }
-        let worker = Worker::new(self.client.raw_calls(), self.client.keepalive(), &request, terms);
+        let registration = registrar.map(|registrar| registrar.register(&request)).unwrap_or_default();
+        let worker = Worker::new(self.client.raw_calls(), self.client.keepalive(), &request, terms, registration);
         self.client.workers().add(&worker);
         // From here on, a future that is dropped gives the place up.
         let group = ShardGroup { worker: Arc::clone(&worker) };
@@ -95,7 +97,7 @@ impl ShardGroup {
     ///
     /// A shard is an ordinary lease with a [number](Lease::number). Release it when it is
     /// [asked to yield](Lease::yield_requested) and has drained. One that is asked to yield or lost before this call
-    /// has returned it is never returned. A number can come again with a larger token; its earlier guard is then lost.
+    /// has returned it is never returned. A number can come again with a larger token; its earlier handle is then lost.
     ///
     /// # Errors
     /// [`Error::Refused`] or [`Error::Misuse`] if the place has ended for good, for example with the reason `RECLAIMED`
@@ -124,9 +126,9 @@ impl ShardGroup {
         self.worker.end(Ending::Close).await
     }
 
-    /// Ends the place and the renewals, and releases nothing. The guards are lost, so stop the work first. A process
+    /// Ends the place and the renewals, and releases nothing. The handles are lost, so stop the work first. A process
     /// that joins with the same holder name and [`reclaim`](LeaseBuilder::reclaim) before the shards run out gets
-    /// them back, so that a restart moves none.
+    /// them back, so that a restart moves none. The worker is no longer [guarded](LeaseBuilder::guarded).
     ///
     /// # Errors
     /// The errors of [`ShardGroup::leave`].

@@ -21,6 +21,7 @@ use crate::{
         outage::Warnings,
         random::Random,
     },
+    guard::registry::Registry,
     transport::{
         channel::AttemptChannel, endpoints::Endpoints, link::Link, search_timer::SearchTimer, silence::SilenceListener,
         token::Token,
@@ -56,10 +57,12 @@ pub(crate) struct Transport {
     pub(crate) silence: SilenceListener,
     pub(crate) warnings: Warnings,
     pub(crate) companion: CompanionTask,
-    /// Background calls that release a place in a queue, or a grant that no guard took over.
+    /// Background calls that release a place in a queue, or a grant that no handle took over.
     pub(crate) cleanups: TaskTracker,
     /// Limits the releases that are repeated until a replica answers.
     pub(crate) late_releases: Arc<Semaphore>,
+    /// The registrations with `tenure guard`, if this client has one.
+    pub(crate) guard: Option<&'static Registry>,
 }
 
 /// A task that runs beside the calls of a client and ends with it.

@@ -13,6 +13,7 @@ pub mod faketime;
 pub mod history;
 pub mod installed;
 pub mod kube;
+pub mod mock_guard;
 pub mod netns;
 mod preload;
 pub mod probe;

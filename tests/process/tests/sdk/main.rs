@@ -9,6 +9,7 @@ mod edge_cases;
 mod elections;
 mod examples;
 mod first_release;
+mod guard_registration;
 mod in_doubt;
 mod leases;
 mod liveness;
