@@ -22,7 +22,9 @@ use tenure_client::{Client, v1::list_request::Kind};
 
 use crate::{
     args::{
-        Cli, Command, qualified, unanswered,
+        Cli, Command, qualified,
+        registration::Registration,
+        unanswered,
         without_effect::{ForNewLeases, has_no_output},
     },
     base::{
@@ -143,16 +145,19 @@ async fn run(cli: Cli, inherited: Inherited) -> Result<(), Failed> {
     if let Some(notice) = unanswered::notice(&command) {
         builder = builder.on_silence(notice);
     }
-    let client = builder.build()?;
+    // A watchdog has the flags of the command that has warned already, and acquires no lease.
+    let is_watchdog = std::env::args_os().next().is_some_and(|name| name == supervise::rules::GUARD_NAME);
+    let registration =
+        if is_watchdog { Registration::NoLease } else { Registration::of(&command, std::process::id() == 1) };
+    let client = builder.guarded(registration == Registration::Registers).build()?;
     if let Command::Kubeconfig(args) = command {
         return kubeconfig::print(&client, printer, &namespace, &global, args).await;
     }
-    // A guard has the flags of the command that has warned already.
-    let warns = std::env::args_os().next().is_none_or(|name| name != supervise::rules::GUARD_NAME);
-    if warns && global.output.is_some() && has_no_output(&command) {
+    registration.report(&client, &command);
+    if !is_watchdog && global.output.is_some() && has_no_output(&command) {
         note("warning: --output has no effect on this command; leave it out");
     }
-    let flags = ForNewLeases::of(&command).filter(|_| warns);
+    let flags = ForNewLeases::of(&command).filter(|_| !is_watchdog);
     let comparing = flags.map(|flags| tokio::spawn(flags.compare(client.clone(), namespace.clone())));
     let done = dispatch(&client, printer, &namespace, command, inherited).await;
     unanswered::suppress();

@@ -4,6 +4,7 @@ mod details;
 mod groups;
 mod other_words;
 pub(crate) mod qualified;
+pub(crate) mod registration;
 pub(crate) mod unanswered;
 mod unknown_flag;
 pub(crate) mod without_effect;

@@ -36,6 +36,16 @@ pub(crate) struct DutyArgs {
     check: CheckArgs,
 }
 
+impl DutyArgs {
+    pub(crate) fn sets_address(&self) -> bool {
+        !self.address.is_empty()
+    }
+
+    pub(crate) fn listens(&self) -> bool {
+        self.listen.is_some()
+    }
+}
+
 /// The duties of a candidate, and the tasks that examine it.
 pub(super) struct Duties {
     pub(super) fitness: Fitness,

@@ -12,6 +12,7 @@ mod exec_environment;
 mod exec_survivors;
 mod files;
 mod guard;
+mod guard_registration;
 mod guides;
 mod jobs;
 mod mcp;
