@@ -146,7 +146,7 @@ async fn run(cli: Cli, inherited: Inherited) -> Result<(), Failed> {
         builder = builder.on_silence(notice);
     }
     // A watchdog has the flags of the command that has warned already, and acquires no lease.
-    let is_watchdog = std::env::args_os().next().is_some_and(|name| name == supervise::rules::GUARD_NAME);
+    let is_watchdog = std::env::args_os().next().is_some_and(|name| name == supervise::rules::WATCHDOG_NAME);
     let registration =
         if is_watchdog { Registration::NoLease } else { Registration::of(&command, std::process::id() == 1) };
     let client = builder.guarded(registration == Registration::Registers).build()?;

@@ -138,13 +138,13 @@ const EXEC: &[&str] = &[
      leases. If the outer lease is lost, all nested processes are stopped.",
     "Containers: As PID 1, `tenure exec` reaps orphans and exits when its command does. All other `tenure` commands \
      also exit on SIGTERM as PID 1.",
-    "Crashes: If `tenure exec` dies, for example from `kill -9`, a second process named `tenure-guard` kills the \
-     command and its descendants. The guard reports any survivors and renews the lease until they exit. The lease \
-     then expires within its duration. If the guard is killed at the same time, the kernel kills only the command \
-     itself (unless it is setuid), and only the fencing token protects your resources.",
-    "Pauses: If SIGSTOP or a debugger suspends `tenure exec`, the guard kills the command and prints a message when a \
-     tenth of `--stop-before` (at most 250 ms) remains until the deadline. When resumed, `tenure exec` exits with \
-     122. There is no guard when `tenure exec` is PID 1.",
+    "Crashes: If `tenure exec` dies, for example from `kill -9`, a watchdog process (`tenure-guard (exec watchdog)` in \
+     `ps`) kills the command and its descendants. The watchdog reports any survivors and renews the lease until they \
+     exit. The lease then expires within its duration. If the watchdog is killed at the same time, the kernel kills \
+     only the command itself (unless it is setuid), and only the fencing token protects your resources.",
+    "Pauses: If SIGSTOP or a debugger suspends `tenure exec`, the watchdog kills the command and prints a message when \
+     a tenth of `--stop-before` (at most 250 ms) remains until the deadline. When resumed, `tenure exec` exits with \
+     122. There is no watchdog when `tenure exec` is PID 1.",
     "Background processes: If the command exits on its own, its background processes are reported (except with `-q`) \
      and continue without the lease. To keep the lease for them, use `--wait-for-all` or end your script with `wait`. \
      `tenure exec` always waits for processes that it lacks permission to signal, unless they have their own session, \

@@ -2,7 +2,7 @@
 //! signal reaches all of it, and it gets the terminal when it needs it. `tree.rs` finds processes that left the group.
 //!
 //! **Invariant**: the command does not outlive `tenure exec`. If `tenure exec` is killed, the kernel kills the command,
-//! and the guard (`supervise/guard.rs`) deals with the rest.
+//! and the watchdog (`supervise/watchdog.rs`) deals with the rest.
 //!
 //! Setting that up between fork and exec would need unsafe code. So the child process runs `tenure` first, which sets
 //! up its own process and then replaces itself by the command.
@@ -107,8 +107,8 @@ pub(crate) struct Child {
     has_ended: bool,
     /// True once the process group was found empty. Its number may be another group's from then on.
     group_is_gone: bool,
-    /// True once the guard was dismissed for good.
-    is_unguarded: bool,
+    /// True once the watchdog was dismissed for good.
+    is_unwatched: bool,
     has_refused_kill: bool,
     suspended: bool,
     /// The processes that were stopped together with this one.
@@ -138,7 +138,7 @@ impl Child {
             terminal: None,
             has_ended: false,
             group_is_gone: false,
-            is_unguarded: false,
+            is_unwatched: false,
             has_refused_kill: false,
             suspended: false,
             stopped: Vec::new(),
@@ -159,18 +159,18 @@ impl Child {
         (self.group, self.tree.foreign().collect())
     }
 
-    pub(crate) fn needs_guard(&self) -> bool {
-        self.tree.guard.is_none() && !self.is_unguarded
+    pub(crate) fn needs_watchdog(&self) -> bool {
+        self.tree.watchdog.is_none() && !self.is_unwatched
     }
 
-    /// Notes that a child of this process is the guard, and no part of the command.
-    pub(crate) fn set_guard(&mut self, guard: Pid) {
-        self.tree.guard = Some(guard);
+    /// Notes that a child of this process is the watchdog, and no part of the command.
+    pub(crate) fn set_watchdog(&mut self, watchdog: Pid) {
+        self.tree.watchdog = Some(watchdog);
     }
 
-    pub(crate) fn dismiss_guard(&mut self) {
-        self.is_unguarded = true;
-        self.tree.dismiss_guard();
+    pub(crate) fn dismiss_watchdog(&mut self) {
+        self.is_unwatched = true;
+        self.tree.dismiss_watchdog();
     }
 
     /// Sends a signal to the process group, and to the command if it has left that. Returns false if all of these
@@ -224,9 +224,9 @@ impl Child {
         if self.has_group() && !only_zombies_in(self.group) {
             return true;
         }
-        let was_guarded = self.tree.guard.is_some();
+        let was_watched = self.tree.watchdog.is_some();
         let is_empty = self.tree.is_empty();
-        self.is_unguarded |= was_guarded && self.tree.guard.is_none();
+        self.is_unwatched |= was_watched && self.tree.watchdog.is_none();
         !is_empty
     }
 

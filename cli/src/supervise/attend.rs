@@ -10,7 +10,6 @@ use tenure_client::{Client, HoldResult, LostReason, StopCause};
 use tokio::time::sleep;
 
 use super::{
-    guard::Guard,
     leases::{Leases, place_of},
     policy::{Action, LeaseReport, LeaseState, Loss, Outcome, Policy},
     results,
@@ -18,6 +17,7 @@ use super::{
     rules::Rules,
     survivors::{Notes, keep},
     waiting::MAX_SLEEP,
+    watchdog::Watchdog,
 };
 use crate::{
     base::{
@@ -47,9 +47,9 @@ pub(crate) struct Attendant<'a> {
     place: &'a str,
     rules: Rules,
     child: Child,
-    guard: Guard,
+    watchdog: Watchdog,
     entry: Entry,
-    /// True once the guard may have killed the command, because it has not heard of a renewal in time.
+    /// True once the watchdog may have killed the command, because it has not heard of a renewal in time.
     is_overdue: bool,
     notes: Notes,
     policy: Policy,
@@ -66,7 +66,7 @@ impl<'a> Attendant<'a> {
             rules,
             child,
             entry: roster.enter(0, leases, None, &mut notes),
-            guard: Guard::new(leases.tokens(), roster),
+            watchdog: Watchdog::new(leases.tokens(), roster),
             is_overdue: false,
             notes,
             policy: Policy::new(rules, clock::readings()),
@@ -122,8 +122,8 @@ impl<'a> Attendant<'a> {
             // Must come first: this process may have been stopped for an hour.
             self.stop_if_due();
             if let Some(status) = self.status_if_done() {
-                // This process may have been stopped just now, and a KILL of the guard is no end under the lease.
-                if self.tell_guard() {
+                // This process may have been stopped just now, and a KILL of the watchdog is no end under the lease.
+                if self.tell_watchdog() {
                     self.stop_if_due();
                 }
                 break self.outcome(status);
@@ -136,7 +136,7 @@ impl<'a> Attendant<'a> {
             }
             let actions = self.policy.on_tick(clock::readings());
             self.perform(actions);
-            self.guard.ensure(&mut self.child, &mut self.notes);
+            self.watchdog.ensure(&mut self.child, &mut self.notes);
             self.look_for_survivors();
             let pause =
                 self.policy.next_wake(clock::readings(), self.leases.remaining(), self.child.waits_for_terminal());
@@ -161,7 +161,7 @@ impl<'a> Attendant<'a> {
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
             }
         };
-        self.child.dismiss_guard();
+        self.child.dismiss_watchdog();
         self.stop_cause().iter().for_each(|cause| self.leases.set_stop_cause(cause));
         ended
     }
@@ -179,15 +179,15 @@ impl<'a> Attendant<'a> {
         })
     }
 
-    /// Tells the guard the deadline, and returns whether the guard may have killed the command.
-    fn tell_guard(&mut self) -> bool {
+    /// Tells the watchdog the deadline, and returns whether the watchdog may have killed the command.
+    fn tell_watchdog(&mut self) -> bool {
         self.is_overdue |= !self.entry.extend(self.leases, self.rules);
         self.is_overdue
     }
 
     /// Reports the state of the leases to the policy, which may answer with TERM or KILL.
     fn stop_if_due(&mut self) {
-        let is_overdue = self.tell_guard();
+        let is_overdue = self.tell_watchdog();
         let overdue = self.leases.first().filter(|_| is_overdue).map(|lease| (lease, LostReason::NotRenewed(None)));
         let lost = self.leases.loss().or(overdue);
         let loss =
@@ -212,7 +212,7 @@ impl<'a> Attendant<'a> {
                 }
                 Action::TerminateRest => self.child.terminate_rest(),
                 Action::Kill => self.child.kill(),
-                Action::DisarmGuard => self.entry.set_killed(),
+                Action::DisarmWatchdog => self.entry.set_killed(),
                 Action::Suspend => self.child.suspend(),
                 Action::Resume => self.child.resume(),
                 Action::AnnounceYield(_) | Action::AnnounceDrain(_) if self.rules.quiet => {}

@@ -3,8 +3,6 @@
 #[cfg(target_os = "linux")]
 pub(crate) mod attend;
 #[cfg(target_os = "linux")]
-pub(crate) mod guard;
-#[cfg(target_os = "linux")]
 pub(crate) mod leases;
 #[cfg(target_os = "linux")]
 mod policy;
@@ -17,6 +15,8 @@ pub(crate) mod rules;
 pub(crate) mod survivors;
 #[cfg(target_os = "linux")]
 pub(crate) mod waiting;
+#[cfg(target_os = "linux")]
+pub(crate) mod watchdog;
 
 #[cfg(not(target_os = "linux"))]
 use crate::base::fail::{Failed, exec_code};

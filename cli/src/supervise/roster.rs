@@ -1,7 +1,7 @@
-//! Tells the guard which commands run, and until when they may.
+//! Tells the watchdog which commands run, and until when they may.
 //!
-//! The roster is a file in memory with one record for each command, which the guard has as its stdout. Unlike a pipe,
-//! it is never full, and a new guard finds all of it.
+//! The roster is a file in memory with one record for each command, which the watchdog has as its stdout. Unlike a
+//! pipe, it is never full, and a new watchdog finds all of it.
 
 use std::{
     fs::File,
@@ -23,7 +23,7 @@ use crate::base::clock;
 
 /// The size of a record: the token, the process group and the two readings of the deadline. Token 0 means unused.
 const RECORD_BYTES: usize = 4 * 8;
-/// The deadline of a command that the guarded process is killing by itself.
+/// The deadline of a command that the watched process is killing by itself.
 const NEVER: Readings = Readings { boottime_ns: u64::MAX, monotonic_raw_ns: u64::MAX };
 
 #[derive(Clone, Debug)]
@@ -33,13 +33,13 @@ pub(crate) struct Roster(Option<Arc<File>>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) token: u64,
-    /// The process group of a shard. The guard of a single command knows its group from the start.
+    /// The process group of a shard. The watchdog of a single command knows its group from the start.
     pub(super) group: Option<Pid>,
     deadline: Readings,
 }
 
 impl Record {
-    /// Returns the time until the guard kills the command. A guarded process that is able to has done so before.
+    /// Returns the time until the watchdog kills the command. A watched process that is able to has done so before.
     pub(super) fn left(&self, now: Readings, rules: Rules) -> Duration {
         now.until(self.deadline).saturating_sub(rules.kill_before() / 2)
     }
@@ -49,7 +49,7 @@ impl Roster {
     pub(crate) fn new(notes: &mut Notes) -> Self {
         let file = memfd_create("tenure-roster", MemfdFlags::CLOEXEC).inspect_err(|error| {
             notes.say(format!(
-                "the guard cannot be told of commands ({error}): they may go on if this process is stopped or killed"
+                "the watchdog cannot be told of commands ({error}): they may go on if this process is stopped or killed"
             ));
         });
         Self(file.ok().map(|file| Arc::new(file.into())))
@@ -59,7 +59,7 @@ impl Roster {
         Ok(self.0.as_deref().map(File::try_clone).transpose()?.map_or_else(Stdio::null, Stdio::from))
     }
 
-    /// Returns the roster that this process has got as a guard.
+    /// Returns the roster that this process has got as a watchdog.
     pub(super) fn from_stdout() -> io::Result<Self> {
         Ok(Self(Some(Arc::new(io::stdout().as_fd().try_clone_to_owned()?.into()))))
     }
@@ -70,8 +70,9 @@ impl Roster {
         let record = Record { token, group, deadline: leases.deadline() };
         let entry = Entry { roster: self.clone(), number, record };
         if let Err(error) = entry.write() {
-            notes
-                .say(format!("the guard cannot be told of a command ({error}): it goes on if this process is stopped"));
+            notes.say(format!(
+                "the watchdog cannot be told of a command ({error}): it goes on if this process is stopped"
+            ));
         }
         entry
     }
@@ -91,7 +92,7 @@ impl Roster {
     }
 }
 
-/// The record of one command, as the guarded process keeps it.
+/// The record of one command, as the watched process keeps it.
 #[derive(Debug)]
 pub(crate) struct Entry {
     roster: Roster,
@@ -100,8 +101,8 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// Tells the guard the present deadline. Returns false if that comes too late, so that the guard may have killed the
-    /// command. The clock is read after the write, and the guard reads it before the record.
+    /// Tells the watchdog the present deadline. Returns false if that comes too late, so that the watchdog may have
+    /// killed the command. The clock is read after the write, and the watchdog reads it before the record.
     pub(crate) fn extend(&mut self, leases: &Leases, rules: Rules) -> bool {
         let before = self.record;
         if before.deadline != NEVER {
@@ -110,7 +111,7 @@ impl Entry {
         !before.left(clock::readings(), rules).is_zero()
     }
 
-    /// Tells the guard that the lease is lost and KILL was sent, so that only one process names what survives.
+    /// Tells the watchdog that the lease is lost and KILL was sent, so that only one process names what survives.
     pub(crate) fn set_killed(&mut self) {
         self.set_deadline(NEVER);
     }

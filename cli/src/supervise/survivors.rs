@@ -1,5 +1,5 @@
 //! Deals with processes of the command that go on although they should have ended: names them, and keeps the lease for
-//! them after its guard has given it up.
+//! them after its watchdog has given it up.
 //!
 //! **Invariant**: no code here blocks the thread that renews the lease.
 

@@ -39,11 +39,11 @@ use crate::{
     },
     supervise::{
         attend::{Attendant, Ended},
-        guard::Guarded,
         leases::Leases,
         results::{failed_with, not_started},
         rules::Rules,
         waiting::{HANDLED, LATE_RELEASE_TIMEOUT, unless_ended},
+        watchdog::Watched,
     },
 };
 
@@ -65,8 +65,8 @@ pub(crate) async fn cron(client: &Client, namespace: &str, args: CronArgs, inher
         wait_for_all: args.wait_for_all,
         ..args.hold.rules()
     };
-    if let Some(guarded) = Guarded::from_environment() {
-        return guarded.run(client, "cron", &[place], rules).await;
+    if let Some(watched) = Watched::from_environment() {
+        return watched.run(client, "cron", &[place], rules).await;
     }
     let schedule = read_schedule(&args)?;
     rules.check()?;

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: as far as the clocks of this process can tell, the command does not run when somebody else can hold
 //! the lease. Whatever wakes the loop in `supervise/attend.rs`, it checks the lease first. If this process is stopped,
-//! its guard keeps the deadline. If both are, only TENURE_TOKEN protects.
+//! its watchdog keeps the deadline. If both are, only TENURE_TOKEN protects.
 //!
 //! **Invariant**: no code here blocks. A reader of stderr that does not read must not stop the renewals.
 
@@ -38,10 +38,10 @@ use crate::{
     },
     supervise::{
         attend::{Attendant, Ended},
-        guard::Guarded,
         leases::{Leases, described, place_of},
         results,
         waiting::{HANDLED, LATE_RELEASE_TIMEOUT, MAX_SLEEP},
+        watchdog::Watched,
     },
 };
 
@@ -52,8 +52,8 @@ const MAX_HOLD: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inherited: Inherited) -> Result<(), Failed> {
     let places: Vec<_> = args.names.iter().map(|name| format!("{namespace}/{name}")).collect();
-    if let Some(guarded) = Guarded::from_environment() {
-        return guarded.run(client, "exec", &places, args.rules()).await;
+    if let Some(watched) = Watched::from_environment() {
+        return watched.run(client, "exec", &places, args.rules()).await;
     }
     let place = described(&places);
     let not_run = |failed: Failed| match failed {

@@ -185,7 +185,7 @@ impl Shard {
             }
             return None;
         }
-        // A command that the guard has killed is started again if its shard is still held.
+        // A command that the watchdog has killed is started again if its shard is still held.
         run.entry.extend(&self.lease, site.rules);
         let has_ended = site.family.status(number).is_some();
         let until_kill = self.lease.loss().map(|_| self.lease.remaining().saturating_sub(site.rules.kill_before()));

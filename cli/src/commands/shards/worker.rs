@@ -1,4 +1,4 @@
-//! The loop of a worker. One thread attends all commands, and one guard takes over if this process dies, so a shard
+//! The loop of a worker. One thread attends all commands, and one watchdog takes over if this process dies, so a shard
 //! costs no descriptor, no thread and no process but those of its command.
 //!
 //! **Invariant**: as with `exec`, whatever wakes the loop, it checks the leases first, and nothing blocks for long.
@@ -35,11 +35,11 @@ use crate::{
         tree::{Family, Process},
     },
     supervise::{
-        guard::{Guard, Guarded},
         results::{UPGRADE_INTERVAL, failed_with, is_too_old},
         roster::Roster,
         survivors::Notes,
         waiting::{HANDLED, MAX_SLEEP, unless_ended},
+        watchdog::{Watchdog, Watched},
     },
 };
 
@@ -63,8 +63,8 @@ pub(crate) async fn shards(
     inherited: Inherited,
 ) -> Result<(), Failed> {
     let (place, rules) = (format!("{namespace}/{}", args.name), args.hold.rules());
-    if let Some(guarded) = Guarded::from_environment() {
-        return guarded.run(client, "shards", &[place], rules).await;
+    if let Some(watched) = Watched::from_environment() {
+        return watched.run(client, "shards", &[place], rules).await;
     }
     rules.check()?;
     find(&args.command[0])?;
@@ -82,7 +82,7 @@ pub(crate) async fn shards(
     }
     let (family, args, place) = (Family::adopt(), &args, &place);
     let worker = Worker {
-        guard: Guard::new(Vec::new(), roster.clone()),
+        watchdog: Watchdog::new(Vec::new(), roster.clone()),
         site: Site {
             client,
             place,
@@ -148,7 +148,7 @@ async fn join(client: &Client, namespace: &str, args: &ShardsArgs) -> Result<Sha
 
 struct Worker<'a> {
     site: Site<'a>,
-    guard: Guard,
+    watchdog: Watchdog,
     /// `None` once this worker has left. Dropping the group ends its place, and then asks all shards to yield.
     group: Option<ShardGroup>,
     shards: Vec<Shard>,
@@ -182,7 +182,7 @@ impl Worker<'_> {
             if self.is_done() {
                 return self.finish(signals).await;
             }
-            self.guard.ensure_for(&mut self.site.family, &mut self.site.notes);
+            self.watchdog.ensure_for(&mut self.site.family, &mut self.site.notes);
             let idle = if self.start_commands() { MAX_SLEEP.min(self.site.rules.stop_before / 5) } else { MIN_SLEEP };
             let mut pause = stopping.map_or(idle, |pause| pause.min(idle)).max(MIN_SLEEP);
             must_look = stopping.is_some();
@@ -334,7 +334,7 @@ impl Worker<'_> {
 
     /// Waits for the last releases, and says how this worker has ended. Nothing of its commands is left.
     async fn finish(mut self, signals: &mut Signals) -> Result<(), Failed> {
-        self.site.family.dismiss_guard();
+        self.site.family.dismiss_watchdog();
         let (place, kept) = (self.site.place, self.shards.len());
         let closing = async {
             // A place that cannot be given up ends with the connection.

@@ -23,8 +23,8 @@ pub(crate) struct Family {
     commands: HashMap<u32, Command>,
     /// The children as of the last look. Their numbers are not reused before the next one, which reaps them.
     children: HashMap<Pid, Owner>,
-    /// The child that guards the commands, until it is reaped.
-    pub(crate) guard: Option<Pid>,
+    /// The child that watches the commands, until it is reaped.
+    pub(crate) watchdog: Option<Pid>,
 }
 
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl Family {
         // If the kernel or a sandbox refuses, the process groups are still controlled.
         let _ = set_child_subreaper(Some(getpid()));
         let children = offspring(getpid()).into_iter().map(|pid| (pid, Owner::Foreign)).collect();
-        Self { commands: HashMap::new(), children, guard: None }
+        Self { commands: HashMap::new(), children, watchdog: None }
     }
 
     /// Returns the children that are older than the commands.
@@ -85,8 +85,8 @@ impl Family {
         self.children.insert(first, Owner::Command(number));
     }
 
-    pub(crate) fn dismiss_guard(&mut self) {
-        self.guard.take().into_iter().for_each(dismiss);
+    pub(crate) fn dismiss_watchdog(&mut self) {
+        self.watchdog.take().into_iter().for_each(dismiss);
     }
 
     pub(crate) fn has(&self, number: u32) -> bool {
@@ -96,7 +96,7 @@ impl Family {
     /// Reaps the children that have ended, and finds the commands of new ones.
     pub(crate) fn look(&mut self) {
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
-            self.guard.take_if(|guard| *guard == pid);
+            self.watchdog.take_if(|watchdog| *watchdog == pid);
             if let Some(Owner::Command(number)) = self.children.remove(&pid)
                 && let Some(command) = self.commands.get_mut(&number)
             {
@@ -111,7 +111,7 @@ impl Family {
         }
         for pid in offspring(getpid()) {
             let unmarked = match self.children.get(&pid) {
-                None if Some(pid) != self.guard => Owner::Unsure,
+                None if Some(pid) != self.watchdog => Owner::Unsure,
                 Some(Owner::Unsure | Owner::Unknown) => Owner::Unknown,
                 _ => continue,
             };

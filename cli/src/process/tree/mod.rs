@@ -31,8 +31,8 @@ pub(crate) struct Tree {
     before: Vec<Process>,
     /// True if this process had children then, whether /proc shows them or not.
     had_children: bool,
-    /// The child that guards the command, until it is reaped. It is no part of the command.
-    pub(crate) guard: Option<Pid>,
+    /// The child that watches the command, until it is reaped. It is no part of the command.
+    pub(crate) watchdog: Option<Pid>,
     /// The processes that got TERM from [`Tree::terminate`], by number, start time, and whether they had begun a program.
     terminated: HashSet<(Pid, u64, bool)>,
 }
@@ -108,7 +108,7 @@ impl Tree {
         let _ = set_child_subreaper(Some(getpid()));
         let had_children = has_children();
         let before = if had_children { below(getpid(), &table(), |_| false) } else { Vec::new() };
-        Self { before, had_children, guard: None, terminated: HashSet::new() }
+        Self { before, had_children, watchdog: None, terminated: HashSet::new() }
     }
 
     /// Reaps all children that have ended, except the command, whose exit status the caller needs.
@@ -132,7 +132,7 @@ impl Tree {
 
     fn reap_one(&mut self, pid: Pid) {
         if !matches!(waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOHANG), Ok(None)) {
-            self.guard.take_if(|guard| *guard == pid);
+            self.watchdog.take_if(|watchdog| *watchdog == pid);
             self.before.retain(|process| process.pid != pid);
         }
     }
@@ -142,20 +142,20 @@ impl Tree {
         self.before.iter().map(|process| process.pid)
     }
 
-    pub(crate) fn dismiss_guard(&mut self) {
-        self.guard.take().into_iter().for_each(dismiss);
+    pub(crate) fn dismiss_watchdog(&mut self) {
+        self.watchdog.take().into_iter().for_each(dismiss);
     }
 
     /// Tells whether no descendant is left. Must be called after the command was reaped. If /proc shows none, this
-    /// dismisses the guard, so that the kernel itself can say whether there are children.
+    /// dismisses the watchdog, so that the kernel itself can say whether there are children.
     ///
     /// Children that have ended count until they are reaped: one may have started another while the table was read.
     pub(crate) fn is_empty(&mut self) -> bool {
-        let is_ours = |pid: &Pid| Some(*pid) != self.guard && self.before.iter().all(|before| before.pid != *pid);
+        let is_ours = |pid: &Pid| Some(*pid) != self.watchdog && self.before.iter().all(|before| before.pid != *pid);
         if is_our_proc() && children(getpid()).iter().any(is_ours) {
             return false;
         }
-        self.dismiss_guard();
+        self.dismiss_watchdog();
         !has_children() || (self.had_children && self.below().is_empty())
     }
 
@@ -183,16 +183,17 @@ impl Tree {
     }
 
     fn below(&self) -> Vec<Process> {
-        let is_foreign =
-            |process: &Process| Some(process.pid) == self.guard || self.before.iter().any(|before| before.is(process));
+        let is_foreign = |process: &Process| {
+            Some(process.pid) == self.watchdog || self.before.iter().any(|before| before.is(process))
+        };
         below(getpid(), &table(), is_foreign)
     }
 }
 
-/// Kills a guard, and waits until it is gone.
-fn dismiss(guard: Pid) {
-    if kill_process(guard, Signal::KILL).is_ok() {
-        while matches!(waitid(WaitId::Pid(guard), WaitIdOptions::EXITED), Err(Errno::INTR)) {}
+/// Kills a watchdog, and waits until it is gone.
+fn dismiss(watchdog: Pid) {
+    if kill_process(watchdog, Signal::KILL).is_ok() {
+        while matches!(waitid(WaitId::Pid(watchdog), WaitIdOptions::EXITED), Err(Errno::INTR)) {}
     }
 }
 

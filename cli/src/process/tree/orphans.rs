@@ -1,4 +1,4 @@
-//! Finds the processes of a command for its guard, which is not their ancestor.
+//! Finds the processes of a command for its watchdog, which is not their ancestor.
 //!
 //! A process counts if it is in the process group of the command, if it was a descendant of `tenure exec` at the last
 //! look, if it has the environment of the command, or if it descends from one that counts.

@@ -39,8 +39,8 @@ pub(super) enum Action {
     TerminateRest,
     /// Send KILL to all processes of the command.
     Kill,
-    /// Tell the guard that it need not kill at the deadline.
-    DisarmGuard,
+    /// Tell the watchdog that it need not kill at the deadline.
+    DisarmWatchdog,
     /// Stop the command and this process.
     Suspend,
     /// Continue a suspended command.
@@ -51,13 +51,13 @@ pub(super) enum Action {
     AnnounceDrain(Duration),
 }
 
-/// What the SDK and the guard's record say of the leases at one moment.
+/// What the SDK and the watchdog's record say of the leases at one moment.
 #[derive(Debug)]
 pub(super) struct LeaseReport {
     pub(super) loss: Option<Loss>,
     /// The time until somebody else may be granted one of them.
     pub(super) remaining: Duration,
-    /// True if the guard may have killed the command, because it has not heard of a renewal in time.
+    /// True if the watchdog may have killed the command, because it has not heard of a renewal in time.
     pub(super) is_overdue: bool,
 }
 
@@ -177,7 +177,7 @@ impl Policy {
         }
         if is_expiring {
             // Only one process should name what survives.
-            actions.push(Action::DisarmGuard);
+            actions.push(Action::DisarmWatchdog);
         }
         actions
     }

@@ -138,7 +138,7 @@ impl World {
                 Action::Resume => self.check(self.is_held(), "a suspended command resumes only under its lease"),
                 Action::TerminateRest => self.check(self.history.stop.is_set(), "background work is left alone"),
                 Action::Kill => self.history.kill.set(self.now),
-                Action::DisarmGuard => self.check(self.history.kill.is_set(), "the guard stays armed until KILL"),
+                Action::DisarmWatchdog => self.check(self.history.kill.is_set(), "the watchdog stays armed until KILL"),
                 _ => {}
             }
         }

@@ -48,7 +48,7 @@ fn loss_sends_term_and_then_kill_before_the_deadline() {
     assert_eq!(policy.on_wake(at(10_000), lost(5_000)), [Send(Signal::TERM), Send(Signal::CONT)]);
     assert_eq!(policy.on_wake(at(14_499), lost(501)), []);
     assert_eq!(policy.outcome(at(14_499), false), Outcome::Terminated);
-    assert_eq!(policy.on_wake(at(14_500), lost(500)), [Kill, DisarmGuard]);
+    assert_eq!(policy.on_wake(at(14_500), lost(500)), [Kill, DisarmWatchdog]);
     assert_eq!(policy.outcome(at(14_510), false), Outcome::Killed);
     assert_eq!(policy.outcome(at(14_510), true), Outcome::OutlastedKill);
     assert_eq!(policy.outcome(at(15_500), false), Outcome::OutlastedKill);
@@ -59,14 +59,14 @@ fn command_that_was_suspended_beyond_its_lease_is_killed_without_running_again()
     let mut policy = Policy::new(rules(), at(0));
     assert_eq!(signal(&mut policy, 0, Signal::TSTP), [Suspend]);
     assert_eq!(policy.on_signal(at(60_000), Signal::CONT, false), ControlFlow::Continue(Vec::new()));
-    assert_eq!(policy.on_wake(at(60_000), lost(0)), [Kill, DisarmGuard]);
+    assert_eq!(policy.on_wake(at(60_000), lost(0)), [Kill, DisarmWatchdog]);
 }
 
 #[test]
-fn renewal_that_reaches_the_guard_too_late_does_not_save_the_command() {
+fn renewal_that_reaches_the_watchdog_too_late_does_not_save_the_command() {
     let mut policy = Policy::new(rules(), at(0));
     let report = LeaseReport { is_overdue: true, ..lost(9_000) };
-    assert!(policy.on_wake(at(15_000), report).ends_with(&[Kill, DisarmGuard]));
+    assert!(policy.on_wake(at(15_000), report).ends_with(&[Kill, DisarmWatchdog]));
 }
 
 #[test]

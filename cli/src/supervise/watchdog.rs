@@ -1,12 +1,12 @@
-//! The guard: a second process that takes over if `tenure exec` dies while its command runs, or lets the deadline of the
-//! lease come, as it does when it is stopped. The guard kills what is left of the command, names what does not end, and
-//! renews the lease until that has ended, too.
+//! The watchdog: a second process that takes over if `tenure exec` dies while its command runs, or lets the deadline of
+//! the lease come, as it does when it is stopped. The watchdog kills what is left of the command, names what does not
+//! end, and renews the lease until that has ended, too.
 //!
-//! The guard is this program with the same arguments, so it reaches the cluster in the same way. It sleeps on a pipe
+//! The watchdog is this program with the same arguments, so it reaches the cluster in the same way. It sleeps on a pipe
 //! that only `tenure exec` can write to, and `tenure exec` kills it when the command is over. `tenure cron` has one
 //! for each run, and `tenure shards` one for all of its commands.
 //!
-//! **Invariant**: the guard never releases the lease. It is not the parent of orphans, so it may have missed one.
+//! **Invariant**: the watchdog never releases the lease. It is not the parent of orphans, so it may have missed one.
 
 use std::{
     collections::HashSet,
@@ -24,7 +24,7 @@ use tokio::{task::JoinHandle, time::sleep};
 use super::{
     leases::described,
     roster::{Record, Roster},
-    rules::{GUARD_NAME, Rules},
+    rules::{Rules, WATCHDOG_NAME},
     survivors::{DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval},
 };
 use crate::{
@@ -36,90 +36,90 @@ use crate::{
     },
 };
 
-/// The variable that makes `tenure exec` a guard. It has four lists: the id of the guarded process, its tokens,
+/// The variable that makes `tenure exec` a watchdog. It has four lists: the id of the watched process, its tokens,
 /// the process group of its command, and its descendants that are older than that. Users never set it.
-const VARIABLE: &str = "TENURE_EXEC_GUARD";
+const VARIABLE: &str = "TENURE_EXEC_WATCHDOG";
 /// The time between two looks at the processes of the command while `tenure exec` lives.
 const TRACKING_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two looks for each process, if that is longer. A worker may have thousands.
 const TRACKING_SHARE: Duration = Duration::from_millis(10);
-/// The number of guards that one command gets. A guard that cannot start would otherwise be started for ever.
-const MAX_GUARDS: u32 = 10;
+/// The number of watchdogs that one command gets. A watchdog that cannot start would otherwise be started for ever.
+const MAX_WATCHDOGS: u32 = 10;
 
-/// The guard of a command, or of all commands of a worker, as the guarded process sees it.
+/// The watchdog of a command, or of all commands of a worker, as the watched process sees it.
 #[derive(Debug)]
-pub(crate) struct Guard {
+pub(crate) struct Watchdog {
     tokens: Vec<u64>,
     roster: Roster,
-    /// The pipe whose end wakes the guard.
+    /// The pipe whose end wakes the watchdog.
     pipe: Option<ChildStdin>,
     started: u32,
 }
 
-impl Guard {
+impl Watchdog {
     pub(crate) fn new(tokens: Vec<u64>, roster: Roster) -> Self {
         Self { tokens, roster, pipe: None, started: 0 }
     }
 
-    /// Starts a guard unless there is one. Must be called after each SIGCHLD.
+    /// Starts a watchdog unless there is one. Must be called after each SIGCHLD.
     pub(crate) fn ensure(&mut self, child: &mut Child, notes: &mut Notes) {
-        if child.needs_guard() {
+        if child.needs_watchdog() {
             let (group, foreign) = child.group_and_foreign();
-            self.replace(&[group], &foreign, notes).into_iter().for_each(|guard| child.set_guard(guard));
+            self.replace(&[group], &foreign, notes).into_iter().for_each(|watchdog| child.set_watchdog(watchdog));
         }
     }
 
     /// Does the same for the commands of a worker.
     pub(crate) fn ensure_for(&mut self, family: &mut Family, notes: &mut Notes) {
-        if family.guard.is_none() {
-            family.guard = self.replace(&[], &family.foreign().collect::<Vec<_>>(), notes);
+        if family.watchdog.is_none() {
+            family.watchdog = self.replace(&[], &family.foreign().collect::<Vec<_>>(), notes);
         }
     }
 
     fn replace(&mut self, groups: &[Pid], foreign: &[Pid], notes: &mut Notes) -> Option<Pid> {
         // The kernel kills all processes of a container when its first one dies.
-        if getpid().is_init() || self.started > MAX_GUARDS {
+        if getpid().is_init() || self.started > MAX_WATCHDOGS {
             return None;
         }
         self.started += 1;
-        let started = if self.started > MAX_GUARDS {
+        let started = if self.started > MAX_WATCHDOGS {
             Err(io::Error::other("it ends again and again"))
         } else {
             self.start(groups, foreign)
         };
         if let Err(error) = &started {
-            self.started = MAX_GUARDS + 1;
+            self.started = MAX_WATCHDOGS + 1;
             notes.say(format!(
-                "cannot keep a guard process ({error}): if this process is stopped or killed, its work may go on"
+                "cannot keep a watchdog process ({error}): if this process is stopped or killed, its work may go on"
             ));
         }
         started.ok()
     }
 
     fn start(&mut self, groups: &[Pid], foreign: &[Pid]) -> io::Result<Pid> {
-        let mut guard = Command::new("/proc/self/exe");
-        // The name and the process group keep the guard out of the way of a KILL that is meant for `tenure exec`.
-        guard.arg0(GUARD_NAME).args(std::env::args_os().skip(1)).process_group(0);
+        let mut watchdog = Command::new("/proc/self/exe");
+        // The name and the process group keep the watchdog out of the way of a KILL that is meant for `tenure exec`.
+        watchdog.arg0(WATCHDOG_NAME).args(std::env::args_os().skip(1)).process_group(0);
         let list = |pids: &[Pid]| pids.iter().map(|pid| pid.as_raw_nonzero().to_string()).collect::<Vec<_>>().join(",");
         let tokens: Vec<_> = self.tokens.iter().map(u64::to_string).collect();
-        guard.env(VARIABLE, [list(&[getpid()]), tokens.join(","), list(groups), list(foreign)].join(" "));
-        let mut process = guard.stdin(Stdio::piped()).stdout(self.roster.as_stdout()?).spawn()?;
+        watchdog.env(VARIABLE, [list(&[getpid()]), tokens.join(","), list(groups), list(foreign)].join(" "));
+        let mut process = watchdog.stdin(Stdio::piped()).stdout(self.roster.as_stdout()?).spawn()?;
         self.pipe = process.stdin.take();
         pid_of(&process)
     }
 }
 
-/// The command that this process is to guard.
+/// The command that this process is to watch.
 #[derive(Debug)]
-pub(crate) struct Guarded {
+pub(crate) struct Watched {
     exec: Pid,
     tokens: Vec<u64>,
     groups: Vec<Pid>,
     foreign: Vec<Pid>,
 }
 
-impl Guarded {
-    /// Returns `None` unless this process was started as a guard.
+impl Watched {
+    /// Returns `None` unless this process was started as a watchdog.
     pub(crate) fn from_environment() -> Option<Self> {
         let text = std::env::var(VARIABLE).ok()?;
         let [exec, tokens, groups, foreign] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
@@ -137,7 +137,7 @@ impl Guarded {
         places: &[String],
         rules: Rules,
     ) -> Result<(), Failed> {
-        // A signal to all processes of a service must leave the guard in place.
+        // A signal to all processes of a service must leave the watchdog in place.
         let _ignored =
             Signals::listen(&[Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2])?;
         let (roster, place, mut notes) = (Roster::from_stdout()?, described(places), Notes::default());
@@ -156,8 +156,10 @@ impl Guarded {
                     all.track(self.exec);
                 }
                 killing = Some(self.begin_killing(killing, &new, later.is_empty().then_some(&all), places));
+                // Programs written for 0.1.5 match the words "its guard kills the work".
                 notes.say(format!(
-                    "tenure {command} is stopped or hangs, and {place} runs out, so its guard kills the work"
+                    "tenure {command} is stopped or hangs, and {place} runs out, so its guard kills the work (this \
+                     is the exec watchdog, not `tenure guard`)"
                 ));
             }
             let looks = killing.as_mut().and_then(|killing| {
@@ -222,7 +224,7 @@ fn newly_due(due: Vec<Record>, overdue: &mut HashSet<u64>, roster: &Roster) -> V
     new
 }
 
-/// The processes that the guard is killing, with the tokens of their leases.
+/// The processes that the watchdog is killing, with the tokens of their leases.
 struct Killing {
     orphans: Orphans,
     tokens: Vec<u64>,
