@@ -35,8 +35,10 @@ async fn metrics(State(election): State<LeaderElection>) -> String {
     let status = election.status();
     format!(
         "# TYPE reporter_is_leader gauge\nreporter_is_leader {}\n\
-         # TYPE reporter_terms_total counter\nreporter_terms_total {}\n",
+         # TYPE reporter_terms_total counter\nreporter_terms_total {}\n\
+         # TYPE reporter_is_guarded gauge\nreporter_is_guarded {}\n",
         u8::from(status.state == ElectionState::Leading),
         status.terms,
+        u8::from(status.guarded),
     )
 }
