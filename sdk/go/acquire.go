@@ -59,6 +59,9 @@ type LeaseOptions struct {
 	// ExpireOnPanic leaves the lease to expire if the work of [Election.Run] or [Client.RunOnce] panics. By default it
 	// is released at once, so a successor can start while goroutines of that work are in the middle of a step.
 	ExpireOnPanic bool
+	// Unguarded does not register with the guard that TENURE_GUARD names, which ends the lease if this process dies.
+	// Set it if the lease protects something that outlives this process, such as a child process or an address.
+	Unguarded bool
 }
 
 // wish is what a request asks for.
@@ -76,6 +79,10 @@ type wish struct {
 	// onQueued is told of each response from the queue, and onFailure of each failed attempt. Each may be nil.
 	onQueued  func(LeaseInfo)
 	onFailure func(*Error)
+	// isHeartbeat is set for the lease of a node.
+	isHeartbeat bool
+	// isUnregistered is told whether the guard had no room for the newest request. It may be nil.
+	isUnregistered *atomic.Bool
 }
 
 // Acquire waits in the queue until this process holds the lease. If ctx ends or the call fails, the place or the grant
@@ -195,14 +202,17 @@ func (c *Client) request(
 		}
 		return m.Queued == nil, nil
 	}
+	registered := c.register(id, name, o.kind(), o)
 	defer func() {
 		if answer.Granted != nil {
 			c.transport.pool.holds.Add(-1)
 		}
 		// Even after a denial, an attempt that was cut off may still arrive and be granted.
 		if lease == nil && (stream.inDoubt || answer.Granted != nil || answer.Queued != nil) {
-			barred := c.giveUp(o.path(c, name), object{"holder": o.Holder, "requestId": id}, releases)
+			barred := c.giveUp(o.path(c, name), object{"holder": o.Holder, "requestId": id}, registered, releases)
 			err = settleRejection(ctx, err, barred)
+		} else if lease == nil {
+			registered.drop()
 		}
 	}()
 	if err := c.transport.run(ctx, stream); err != nil {
@@ -215,7 +225,7 @@ func (c *Client) request(
 	} else if answer.Granted == nil {
 		return nil, nil
 	}
-	return c.accept(ctx, name, o, answer.Granted, sent, attemptSent)
+	return c.accept(ctx, name, o, answer.Granted, registered, sent, attemptSent)
 }
 
 // settleRejection waits for the release of a request that was rejected after an attempt in doubt. The rejection is the
@@ -235,7 +245,8 @@ func settleRejection(ctx context.Context, err error, barred <-chan bool) error {
 
 // accept returns the lease of a grant, which is then being renewed, or nil if the grant is over.
 func (c *Client) accept(
-	ctx context.Context, name string, o wish, grant *acquireResult, sent, attemptSent time.Duration,
+	ctx context.Context, name string, o wish, grant *acquireResult, registered *registration,
+	sent, attemptSent time.Duration,
 ) (_ *Lease, err error) {
 	granted := grant.Lease.info()
 	if err := o.checkGrant(granted); err != nil {
@@ -252,6 +263,7 @@ func (c *Client) accept(
 			return nil, err
 		}
 	}
+	h.registration = registered
 	h.askToYield(attemptSent, grant.Lease.YieldIn)
 	lease := c.newLease(name, o.Holder, granted.Token, granted.Number, h)
 	lease.dueTime, lease.expireOnPanic = o.dueTime, o.ExpireOnPanic
@@ -287,7 +299,8 @@ func (c *Client) claim(ctx context.Context, token uint64, o wish, sent time.Dura
 
 // giveUp releases a request id or a token in the background. If that fails, the place or the grant runs out.
 // The channel tells whether the release has barred the request.
-func (c *Client) giveUp(path string, body object, releases *sync.WaitGroup) <-chan bool {
+func (c *Client) giveUp(path string, body object, registered *registration, releases *sync.WaitGroup) <-chan bool {
+	registered.dropAtExpiry()
 	barred := make(chan bool, 1)
 	c.tasks.Add(1)
 	releases.Add(1)
@@ -295,6 +308,9 @@ func (c *Client) giveUp(path string, body object, releases *sync.WaitGroup) <-ch
 		defer c.tasks.Done()
 		defer releases.Done()
 		answer, err := c.transport.release(context.Background(), path+"/release", body)
+		if err == nil {
+			registered.drop()
+		}
 		barred <- err == nil && answer.Outcome == "BARRED"
 	}()
 	return barred

@@ -33,6 +33,7 @@ func (e *Election) campaign(
 	defer cancel()
 	e.tracker.awaitStuckWork(ctx)
 	var rejected rejections
+	request.isUnregistered = &e.tracker.isUnregistered
 	request.onQueued = func(LeaseInfo) {
 		rejected = rejections{}
 		e.tracker.queued()

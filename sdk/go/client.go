@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"os"
 	"slices"
 	"sync"
 )
@@ -21,6 +22,9 @@ type Client struct {
 	transport *transport
 	keeper    *keeper
 	abandoned abandoned
+	// guard is nil unless TENURE_GUARD is set.
+	guard     *guardConn
+	namespace string
 	// prefix is the path of the namespace.
 	prefix string
 	// mutex orders the beginning of a task and the end of open.
@@ -46,8 +50,12 @@ func NewWithCredentials(config Config, credentials Credentials) (*Client, error)
 	if err != nil {
 		return nil, err
 	}
-	prefix := namespacePath(cmp.Or(config.Namespace, "default"))
-	c := &Client{transport: t, keeper: &keeper{transport: t, holds: map[*hold]*Lease{}}, prefix: prefix}
+	c := &Client{transport: t, keeper: &keeper{transport: t, holds: map[*hold]*Lease{}}}
+	c.namespace = cmp.Or(config.Namespace, "default")
+	c.prefix = namespacePath(c.namespace)
+	if !credentials.IgnoreEnvironment {
+		c.guard = guardAt(os.Getenv("TENURE_GUARD"))
+	}
 	c.groups, c.works = map[*ShardGroup]bool{}, map[*leaseWork]bool{}
 	c.open, c.close = context.WithCancel(context.Background())
 	c.abandoned.open = c.open

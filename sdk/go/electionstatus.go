@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -35,6 +36,9 @@ type ElectionStatus struct {
 	Terms uint64
 	// LastError says why its last attempt to campaign failed. It is cleared when the candidate is queued or elected.
 	LastError error
+	// Guarded is true if the candidate registers with `tenure guard`, and the guard has confirmed that it watches this
+	// process.
+	Guarded bool
 }
 
 // Status returns the state of this candidate, for metrics. It reads the clock, and sends nothing.
@@ -43,6 +47,9 @@ func (e *Election) Status() ElectionStatus {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	status := ElectionStatus{State: ElectionIdle, Terms: t.terms, LastError: t.lastError}
+	if guard := e.client.guard; guard != nil && !e.options.Unguarded {
+		status.Guarded = guard.isGuarded.Load() && !t.isUnregistered.Load()
+	}
 	if t.newest != nil {
 		status.Remaining = t.newest.Remaining()
 	}
@@ -98,6 +105,8 @@ type tracker struct {
 	isAccepted bool
 	// isRunning is set during RunUntil, and isUnhealthy while that waits for the health check.
 	isRunning, isUnhealthy bool
+	// isUnregistered is set if the guard had no room for the newest request.
+	isUnregistered atomic.Bool
 }
 
 func (t *tracker) update(change func()) {

@@ -59,7 +59,12 @@ func (c *Client) ShardGroup(ctx context.Context, name string, count int, options
 		client: c, name: name, id: rand.Text(), count: count, options: options,
 		joined: make(chan struct{}), known: map[int]uint64{},
 	}
+	// The shards of a worker that reclaims must outlast its restart.
+	if !options.Reclaim {
+		g.place.registration = c.register(g.place.id, name, "worker", wish{LeaseOptions: options})
+	}
 	if !c.addGroup(g) {
+		g.place.registration.drop()
 		return nil, ErrClosed
 	}
 	go g.run()
@@ -133,6 +138,7 @@ func (g *ShardGroup) Close() error {
 // run out gets them back.
 func (g *ShardGroup) CloseKeepingShards() error {
 	defer g.client.forgetGroup(g)
+	g.place.registration.drop()
 	g.stop(errKept)
 	<-g.left
 	for _, shard := range g.shards.unreleased() {

@@ -44,6 +44,9 @@ type HeartbeatOptions struct {
 	// Retention is how long the cluster remembers the node once it is gone. It applies only if the heartbeat creates
 	// the lease. The default is 1 h.
 	Retention time.Duration
+	// Unguarded does not register with the guard that TENURE_GUARD names, which ends the lease if this process dies.
+	// Set it if the lease protects something that outlives this process, such as a child process or an address.
+	Unguarded bool
 }
 
 // HeartbeatState tells whether a node counts as alive.
@@ -122,11 +125,11 @@ func (o HeartbeatOptions) request(node string) (wish, error) {
 	}
 	options, err := LeaseOptions{
 		Holder: cmp.Or(o.Holder, node), Duration: cmp.Or(o.Duration, defaultHeartbeatDuration),
-		Data: slices.Clone(o.Data), Labels: maps.Clone(o.Labels), Reclaim: true,
+		Data: slices.Clone(o.Data), Labels: maps.Clone(o.Labels), Reclaim: true, Unguarded: o.Unguarded,
 	}.complete()
 	return wish{
 		LeaseOptions: options, namespace: cmp.Or(o.Namespace, NodesNamespace), retention: o.Retention,
-		renewEvery: cmp.Or(o.RenewEvery, options.Duration/4), jitter: heartbeatJitter,
+		renewEvery: cmp.Or(o.RenewEvery, options.Duration/4), jitter: heartbeatJitter, isHeartbeat: true,
 	}, err
 }
 
@@ -229,6 +232,7 @@ func (h *Heartbeat) leave(ctx context.Context, lease *Lease) error {
 		// Close has ended the lease, and releases it.
 		return nil
 	case errKeepLease:
+		lease.hold.registration.drop()
 		lease.hold.endLocally(keptReason)
 		return nil
 	default:

@@ -53,6 +53,8 @@ type hold struct {
 	due time.Duration
 	// pool reserves a connection for the hold. It is nil before the hold is kept, and after its end.
 	pool atomic.Pointer[pool]
+	// registration is nil without a guard, and for a shard, which the registration of its worker covers.
+	registration *registration
 
 	mutex    sync.Mutex
 	deadline time.Duration
@@ -115,9 +117,11 @@ func (h *hold) failed(failure error) {
 	h.facts.lastReason = cmp.Or(details(failure).Reason, h.facts.lastReason)
 }
 
+// end notes that the cluster has ended the hold.
 func (h *hold) end(reason string) {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
+	h.registration.drop()
 	h.finish(&LostError{Reason: reason})
 }
 
@@ -126,6 +130,7 @@ func (h *hold) finish(loss *LostError) {
 		pool.holds.Add(-1)
 	}
 	h.cancel(loss)
+	h.registration.dropAtExpiry()
 }
 
 func (h *hold) apply(result renewResult, sent time.Duration) {

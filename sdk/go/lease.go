@@ -188,7 +188,11 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 			report:         l.reportHeader(),
 		}
 		outcome := ""
-		release.read = func(m *message) (bool, *Error) { outcome = m.Outcome; return true, nil }
+		release.read = func(m *message) (bool, *Error) {
+			l.hold.registration.drop()
+			outcome = m.Outcome
+			return true, nil
+		}
 		err := l.sendRelease(ctx, release)
 		l.logRevealedLoss(release, outcome)
 		return err

@@ -23,7 +23,7 @@ type Credentials struct {
 	// older than 5 s or was rejected. While it is slow or fails, the last token stays in use. Its context ends after
 	// the Timeout of the client.
 	TokenFunc func(context.Context) (string, error)
-	// IgnoreEnvironment ignores TENURE_CA, TENURE_CERT, TENURE_KEY and TENURE_TOKEN_FILE.
+	// IgnoreEnvironment ignores TENURE_CA, TENURE_CERT, TENURE_KEY, TENURE_TOKEN_FILE and TENURE_GUARD.
 	IgnoreEnvironment bool
 }
 

@@ -23,6 +23,8 @@ type place struct {
 	hasJoined, mayExist bool
 	// known has the newest token that was offered for each number, because offers are repeated.
 	known map[int]uint64
+	// registration is set before the place is followed. Any goroutine may drop it.
+	registration *registration
 }
 
 // follow sends each new offer to the channel, and repeats the request until ctx ends or the place is gone for good.
@@ -108,9 +110,14 @@ func (p *place) checkEnd(last *message) error {
 // giveUp ends the place, and none of its shards.
 func (p *place) giveUp() error {
 	if !p.mayExist {
+		p.registration.drop()
 		return nil
 	}
+	p.registration.dropAtExpiry()
 	body := object{"holder": p.options.Holder, "requestId": p.id}
 	_, err := p.client.transport.release(context.Background(), p.client.path(p.name)+"/release", body)
+	if err == nil {
+		p.registration.drop()
+	}
 	return err
 }

@@ -100,7 +100,7 @@ func (c *Client) round(ctx context.Context, byName map[string]LeaseOptions, wait
 	}
 	for _, lease := range held {
 		lease.end()
-		c.giveUp(lease.path, object{"token": lease.token}, releases)
+		c.giveUp(lease.path, object{"token": lease.token}, lease.hold.registration, releases)
 	}
 	released, done := context.WithCancel(context.Background())
 	go func() {

@@ -19,6 +19,17 @@ func (w wish) terms() terms {
 // interval returns the time from one renewal to the next.
 func (t terms) interval() time.Duration { return t.renewEvery - t.jitter + rand.N(2*t.jitter+1) }
 
+// kind returns what the guard is told that the request is for.
+func (w wish) kind() string {
+	switch {
+	case w.isHeartbeat:
+		return "heartbeat"
+	case !w.dueTime.IsZero():
+		return "run"
+	}
+	return "lease"
+}
+
 func (w wish) path(c *Client, name string) string {
 	if w.namespace == "" {
 		return c.path(name)

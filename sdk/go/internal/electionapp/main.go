@@ -28,6 +28,7 @@ var sendHeartbeats func(ctx context.Context, client *tenure.Client, node string,
 
 type app struct {
 	fault    string
+	options  tenure.LeaseOptions
 	duration time.Duration
 	// slowStop is the time that the work takes to return in the fault slow-stop.
 	slowStop   time.Duration
@@ -125,6 +126,37 @@ func observe(ctx context.Context, election *tenure.Election, isReleased bool) er
 	return nil
 }
 
+// reportGuard prints each change of Guarded in the status. It uses reflection, because earlier releases lack both.
+func reportGuard(election *tenure.Election) {
+	status := reflect.ValueOf(election).MethodByName("Status")
+	for shown := false; status.IsValid(); time.Sleep(10 * time.Millisecond) {
+		if guarded := status.Call(nil)[0].FieldByName("Guarded"); guarded.IsValid() && guarded.Bool() != shown {
+			shown = !shown
+			fmt.Println(map[bool]string{true: "guarded", false: "unguarded"}[shown])
+		}
+	}
+}
+
+// lock works under a plain lock until ctx ends, and acquires it again after each loss.
+func (a *app) lock(ctx context.Context, client *tenure.Client, name string) error {
+	for ctx.Err() == nil {
+		lease, err := client.Acquire(ctx, name, a.options)
+		if err != nil && ctx.Err() == nil {
+			return err
+		} else if err != nil {
+			break
+		}
+		for at := time.Now(); ctx.Err() == nil && lease.Err() == nil; at = time.Now() {
+			fmt.Println("working", at.UnixMicro(), lease.Token())
+			time.Sleep(step)
+		}
+		if err := lease.Release(ctx); err != nil {
+			log.Print(err)
+		}
+	}
+	return nil
+}
+
 func main() {
 	calls := strings.Join(os.Args[min(6, len(os.Args)):], " ")
 	if len(os.Args) < 6 || calls != "" && calls != "older" && calls != "released" {
@@ -153,6 +185,7 @@ func main() {
 	if option := reflect.ValueOf(&options).Elem().FieldByName("ExpireOnPanic"); option.IsValid() {
 		option.SetBool(calls == "older")
 	}
+	a.options = options
 	if err := a.run(client, client.Election(os.Args[2], options), calls); err != nil {
 		log.Fatal(err)
 	}
@@ -186,6 +219,11 @@ func (a *app) run(client *tenure.Client, election *tenure.Election, calls string
 		ctx = context.Background()
 	}
 	fmt.Println("campaigning")
+	if a.fault == "lock" {
+		return a.lock(ctx, client, os.Args[2])
+	} else if os.Getenv("TENURE_GUARD") != "" {
+		go reportGuard(election)
+	}
 	if calls == "" && runUntil == nil {
 		return errors.New("this SDK has no RunUntil: add the argument older or released")
 	} else if calls == "" {
