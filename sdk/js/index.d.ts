@@ -55,6 +55,11 @@ export interface LeaseOptions {
   claimFirst?: boolean;
   /** Takes the lease from a holder of the same name, whom the new token fences. An election refuses it. */
   reclaim?: boolean;
+  /**
+   * Registers with the guard that TENURE_GUARD names, which ends the lease if this process dies. The default is true.
+   * Set it to false if the lease protects something that outlives this process, such as a child process or an address.
+   */
+  guarded?: boolean;
   /** The data to publish with the grant, at most 4 KiB. A string is sent as UTF-8. */
   data?: string | Uint8Array;
   /** The labels of the lease, if this call creates it. */
@@ -98,7 +103,7 @@ export interface LeaseRequest extends LeaseOptions {
  */
 export type WorkerOptions = Pick<
   LeaseOptions,
-  'holder' | 'durationMs' | 'stopBeforeMs' | 'reclaim' | 'data' | 'labels' | 'drainMs'
+  'holder' | 'durationMs' | 'stopBeforeMs' | 'reclaim' | 'data' | 'labels' | 'drainMs' | 'guarded'
 >;
 
 /** The settings of work that the SDK runs under a lease. */
@@ -495,6 +500,8 @@ export interface ElectionStatus {
   terms: number;
   /** Why its last attempt to campaign failed. It is cleared when the candidate is queued or elected. */
   lastError?: Error;
+  /** True if the candidate registers with `tenure guard`, and the guard has confirmed that it watches this process. */
+  guarded: boolean;
 }
 
 /** The settings of a heartbeat. The defaults are those of the kubelet. */
@@ -513,6 +520,11 @@ export interface HeartbeatOptions {
   data?: string | Uint8Array;
   /** The labels of the node, if this call creates its lease. */
   labels?: Record<string, string>;
+  /**
+   * Registers with the guard that TENURE_GUARD names, which ends the lease if this process dies. The default is true.
+   * Set it to false if the lease protects something that outlives this process, such as a child process or an address.
+   */
+  guarded?: boolean;
 }
 
 /** The status of a heartbeat. While it is waiting, `holder` is the process that has its name, if that is known. */

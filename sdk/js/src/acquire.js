@@ -33,27 +33,41 @@ export function planOf(options) {
   }
   const body = { holder, labels: { ...labels }, duration: seconds(terms.duration), holderData: base64(data) };
   if (options.reclaim) body.reclaim = true;
+  const guarding = { guarded: options.guarded ?? true, kind: 'lease' };
   // A program that blocks the event loop right after its acquire could not claim within the 2 s of a grant.
-  return { terms, body: { ...body, ...standingOf(options) }, onQueued, claimFirst: options.claimFirst ?? true };
+  const claimFirst = options.claimFirst ?? true;
+  return { terms, body: { ...body, ...standingOf(options) }, onQueued, claimFirst, ...guarding };
+}
+
+/** Tells the guard of a request that is about to be sent, unless its lease may outlive the process. */
+export function register({ guard, namespace, name }, { guarded, kind, terms, body, onRegistered }, requestId) {
+  if (!guard || !guarded) return undefined;
+  const registration = guard.add(requestId, terms.duration, { namespace, name, holder: body.holder, kind });
+  onRegistered?.(Boolean(registration));
+  return registration;
 }
 
 /**
  * Returns a lease that is being renewed, or null if its due time is done. `target` has the lease, the signal and the
  * parts of the client.
  */
-export async function acquire(target, { terms, body, onQueued, onQueuedBehind, claimFirst }) {
+export async function acquire(target, plan) {
+  const { terms, onQueued, onQueuedBehind, claimFirst } = plan;
+  let { body } = plan;
   target.claimFirst = claimFirst;
   target.onQueuedBehind = onQueuedBehind;
   if (body.reclaim) target.keeper.noteReclaim(target.path, body.holder);
   if (target.wait) body = { ...body, waitFor: seconds(MAX_WAIT_MS) };
   const deadline = target.wait ? Infinity : target.transport.deadline();
-  let hold = await request(target, { ...body, requestId: numberedId() }, terms, onQueued);
+  const send = (requestId) =>
+    request(target, { ...body, requestId }, terms, onQueued, register(target, plan, requestId));
+  let hold = await send(numberedId());
   // Further ids are free-form, so that later requests of this process cannot overtake them.
   while (hold === undefined) {
     if (now() >= deadline) {
       throw new TenureError('not_applied', 'each grant had ended before it arrived: use a longer durationMs');
     }
-    hold = await request(target, { ...body, requestId: randomUUID() }, terms, onQueued);
+    hold = await send(randomUUID());
   }
   if (hold === null) return null;
   const lease = new Lease({ ...target, holder: body.holder, dueTime: body.dueTime }, hold);
@@ -62,7 +76,7 @@ export async function acquire(target, { terms, body, onQueued, onQueuedBehind, c
 }
 
 /** Follows one request id to its end. Returns nothing if a new id is needed, and null if the due time is done. */
-async function request(target, body, terms, onQueued) {
+async function request(target, body, terms, onQueued, registration) {
   const { transport, path, signal, wait, track, onRelease } = target;
   const sent = now();
   let attemptSent;
@@ -75,6 +89,8 @@ async function request(target, body, terms, onQueued) {
   let answer, position, hold, release;
   const giveUp = () => {
     release = track(transport.release(`${path}/release`, { holder: body.holder, requestId: body.requestId }));
+    registration?.dropAtExpiry();
+    if (registration) release.then(() => registration.drop()).catch(() => {});
     onRelease?.(release);
     return release;
   };
@@ -94,6 +110,7 @@ async function request(target, body, terms, onQueued) {
       if (!target.claimFirst) hold = unclaimedHold(granted.token, terms, millis(validFor), attemptSent, now());
       hold ??= await claim(target, answer.granted, terms, sent);
       hold?.askToYield(attemptSent, lease.yieldIn);
+      if (hold) hold.registration = registration;
       if (hold) hold.number = granted.number;
       if (hold) hold.followsFailure = granted.results?.failures > 0;
     }
@@ -106,6 +123,7 @@ async function request(target, body, terms, onQueued) {
   } finally {
     // Even after a denial, an attempt that was cut off may still arrive and be granted.
     if (!hold && !release && (call.inDoubt || answer?.granted || answer?.queued)) giveUp();
+    if (!hold && !release) registration?.drop();
   }
 }
 

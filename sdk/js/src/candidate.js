@@ -17,6 +17,9 @@ export class Candidate {
   /** @type {Promise<unknown>} The work of the last term of `runUntil`, which may be stuck. */
   lastWork = Promise.resolve();
   #name;
+  #guard;
+  /** False if the guard had no room for the newest request. */
+  #isRegistered = true;
   #campaigns = 0;
   #terms = 0;
   /** @type {Error | undefined} */
@@ -25,10 +28,19 @@ export class Candidate {
   /** @type {WeakRef<Hold>[]} There are several only if stuck work has outlived its term. */
   #holds = [];
 
-  /** @param {string} name */
-  constructor(name) {
+  /**
+   * @param {string} name
+   * @param {import('./guard.js').Guard} [guard] The guard with which it registers.
+   */
+  constructor(name, guard) {
     this.#name = name;
+    this.#guard = guard;
   }
+
+  /** @param {boolean} isRegistered */
+  noteRegistered = (isRegistered) => {
+    this.#isRegistered = isRegistered;
+  };
 
   /**
    * Waits until this candidate leads. Once the cluster has accepted it, rejected credentials are retried for a time.
@@ -74,7 +86,8 @@ export class Candidate {
   status() {
     const hold = this.#working().at(-1);
     const remainingMs = hold?.remaining(now()) ?? 0;
-    const status = { token: undefined, remainingMs, terms: this.#terms, lastError: this.#lastError };
+    const guarded = this.#isRegistered && Boolean(this.#guard?.isGuarded);
+    const status = { token: undefined, remainingMs, terms: this.#terms, lastError: this.#lastError, guarded };
     if (remainingMs > 0) return { ...status, state: 'leading', token: hold?.token };
     if (this.#campaigns > 0) return { ...status, state: 'campaigning' };
     if (hold) return { ...status, state: 'stopping' };

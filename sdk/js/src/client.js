@@ -8,6 +8,7 @@ import { Contact, statesOf } from './contact.js';
 import { Election } from './election.js';
 import { misuse, ofNewCall } from './errors.js';
 import { ShardGroup } from './group.js';
+import { Guard, ON_REGISTERED, WITHOUT_GUARD } from './guard.js';
 import { Heartbeat } from './heartbeat.js';
 import { Keeper } from './keeper.js';
 import { Nodes } from './nodes.js';
@@ -29,6 +30,9 @@ const MAX_WATCH_SILENCE_MS = 8000;
 export class Client {
   #transport;
   #keeper;
+  /** Undefined unless TENURE_GUARD is set. */
+  #guard;
+  #namespace;
   /** The path of the namespace. */
   #prefix;
   #closed = new AbortController();
@@ -39,10 +43,12 @@ export class Client {
   #groups = new Set();
 
   constructor(options = {}) {
+    this.#guard = options?.[WITHOUT_GUARD] ? undefined : Guard.at(process.env.TENURE_GUARD);
     options = checkOptions('Client', options, CLIENT);
     this.#transport = new Transport(configure(options));
     this.#keeper = new Keeper(this.#transport);
-    this.#prefix = `/v1/namespaces/${encodeURIComponent(options.namespace || 'default')}`;
+    this.#namespace = `${options.namespace || 'default'}`;
+    this.#prefix = `/v1/namespaces/${encodeURIComponent(this.#namespace)}`;
     setMaxListeners(0, this.#closed.signal);
   }
 
@@ -65,6 +71,7 @@ export class Client {
   election(name, options = {}) {
     return new Election(this, checked(name), options, {
       closed: this.#closed.signal,
+      guard: this.#guard,
       watchStates: (selection, contact) => this.#states(selection, contact),
       acquire: (plan, signal) => this.#acquirePlan(undefined, name, plan, signal),
     });
@@ -83,6 +90,9 @@ export class Client {
     const options = checkOptions('shardGroup', given, WORKER);
     const [target, plan] = [this.#targetOf(name, given), planOf(options)];
     plan.body.shards = checkCount(count);
+    plan.kind = 'worker';
+    // The shards of a worker that reclaims must outlast its restart.
+    if (options.reclaim) plan.guarded = false;
     for (const signal of [options.signal, this.#closed.signal]) signal?.throwIfAborted();
     const group = new ShardGroup(target, plan, () => this.#groups.delete(group));
     this.#groups.add(group);
@@ -242,7 +252,7 @@ export class Client {
   /** Waits for a lease. Without a namespace, it is in that of the client. */
   #acquirePlan(namespace, name, plan, outer) {
     const { signal, unlink } = link(outer, this.#closed.signal);
-    const target = { ...this.#targetOf(name, {}), path: this.#path(name, namespace), wait: true, signal };
+    const target = { ...this.#targetOf(name, {}, namespace), wait: true, signal };
     return this.#track(acquire(target, plan).finally(unlink));
   }
 
@@ -263,12 +273,15 @@ export class Client {
   #prepare(name, options, given, wait, dueTime) {
     const [target, plan] = [this.#targetOf(name, given), planOf(options)];
     plan.body.dueTime = dueTime;
+    plan.onRegistered = given[ON_REGISTERED];
+    if (dueTime) plan.kind = 'run';
     return { name, acquire: (signal, onRelease) => acquire({ ...target, wait, signal, onRelease }, plan) };
   }
 
-  #targetOf(name, options) {
+  #targetOf(name, options, namespace = this.#namespace) {
     const parts = { transport: this.#transport, keeper: this.#keeper, track: (task) => this.#track(task) };
-    return { ...parts, abandoned: this.#abandoned, name, path: this.#path(name), options };
+    const lease = { namespace, name, path: this.#path(name, namespace) };
+    return { ...parts, ...lease, abandoned: this.#abandoned, guard: this.#guard, options };
   }
 
   #track(task) {

@@ -5,6 +5,7 @@ import { Candidate, CREDENTIAL_WAIT_MS } from './candidate.js';
 import { now } from './clock.js';
 import { Contact } from './contact.js';
 import { misuse } from './errors.js';
+import { ON_REGISTERED } from './guard.js';
 import { Lease, resign } from './lease.js';
 import { ABORTABLE, checkOptions, ELECTION, isSignal, RUN_UNTIL } from './options.js';
 import { noteException } from './result.js';
@@ -35,7 +36,7 @@ export class Election {
     this.#client = client;
     this.#watchStates = internals.watchStates;
     this.#internals = internals;
-    this.#candidate = new Candidate(name);
+    this.#candidate = new Candidate(name, options.guarded === false ? undefined : internals.guard);
     this.#name = name;
     this.#options = { ...options, holder, labels: { 'tenure.dev/kind': 'election', ...labels } };
   }
@@ -57,6 +58,7 @@ export class Election {
     const durationMs = this.#options.durationMs ?? 15_000;
     const plan = planOf({ ...this.#options, stopBeforeMs: this.#options.stopBeforeMs ?? durationMs / 3 });
     plan.terms.renewEvery = Math.min(plan.terms.renewEvery, (durationMs * 2) / 15);
+    plan.onRegistered = this.#candidate.noteRegistered;
     const parts = {
       name: this.#name,
       durationMs,
@@ -93,7 +95,8 @@ export class Election {
         onAccepted();
         this.#options.onQueued?.(position);
       };
-      return this.#client.acquire(this.#name, { ...this.#options, onQueued, signal });
+      const onRegistered = this.#candidate.noteRegistered;
+      return this.#client.acquire(this.#name, { ...this.#options, onQueued, signal, [ON_REGISTERED]: onRegistered });
     };
     return this.#candidate.campaign(acquire, signal, CREDENTIAL_WAIT_MS);
   }

@@ -23,8 +23,11 @@ const [LEFT, KEPT] = ['LEFT', 'KEPT'];
 /** @typedef {{ number: number, hold: Hold, lease: Lease }} Shard */
 /**
  * @typedef {object} Plan
- * @property {{ stopBefore: number, renewEvery: number, claimTimeout: number }} terms
- * @property {{ holder: string, shards: number, drain?: string }} body
+ * @property {{ duration: number, stopBefore: number, renewEvery: number, claimTimeout: number }} terms
+ * @property {{ holder: string, shards: number, drain?: string, reclaim?: boolean }} body
+ * @property {boolean} guarded
+ * @property {string} kind What the guard is told that the request is for.
+ * @property {(isRegistered: boolean) => void} [onRegistered]
  */
 
 export class ShardGroup {
@@ -58,7 +61,7 @@ export class ShardGroup {
     this.#target = target;
     this.#plan = plan;
     this.#onClosed = onClosed;
-    this.#place = new Place(target, plan.body);
+    this.#place = new Place(target, plan);
     setMaxListeners(0, this.#events);
     this.#stopped.signal.addEventListener('abort', () => this.#events.emit('change'));
     this.#left = this.#run();
@@ -106,6 +109,7 @@ export class ShardGroup {
   /** @param {{ keep?: boolean }} [options] */
   async close(options) {
     const { keep } = checkOptions('close', options, CLOSE_GROUP);
+    if (keep) this.#place.registration?.drop();
     this.#stopped.abort(keep ? KEPT : LEFT);
     try {
       await this.#left;

@@ -56,7 +56,8 @@ export class Heartbeat {
     /** @param {boolean} reclaim */
     const acquireOnce = (reclaim) => {
       const namespace = options.namespace || NODES_NAMESPACE;
-      return acquire(namespace, this.name, { ...plan, body: { ...body, reclaim }, onQueuedBehind }, signal);
+      const request = { ...plan, kind: 'heartbeat', body: { ...body, reclaim }, onQueuedBehind };
+      return acquire(namespace, this.name, request, signal);
     };
     this.#running = this.#run(acquireOnce, Math.min(MAX_RETRY_DELAY_MS, durationMs / 10), signal).finally(unlink);
     // `stop` and the status report the error.

@@ -54,6 +54,8 @@ export class Hold {
   /** True if no release may be sent, because the work has outlasted the `close` of its client. */
   mustExpire = false;
   reporter = new Reporter();
+  /** @type {import('./guard.js').Registration | undefined} A shard has none, because that of its worker covers it. */
+  registration;
 
   constructor(token, terms, sent, duration) {
     this.token = token;
@@ -87,6 +89,8 @@ export class Hold {
   }
 
   end(reason, cause) {
+    if (reason === 'KEPT') this.registration?.drop();
+    else this.registration?.dropAtExpiry();
     if (!this.signal.aborted) this.#ended.abort(new LeaseLostError(reason, cause));
   }
 
@@ -99,6 +103,7 @@ export class Hold {
   }
 
   apply({ renewed, lost }, sent) {
+    if (lost) this.registration?.drop();
     if (lost) this.end(lost.reason);
     else this.renewed(now(), sent, millis(renewed.duration));
     this.askToYield(sent, renewed?.yieldIn);

@@ -180,6 +180,7 @@ export class Lease {
       this.#isCompleted = true;
     } catch (error) {
       if (error?.reason !== 'HOLD_ENDED') throw ofNewCall(error);
+      this.#hold.registration?.drop();
       this.#hold.end(error.endReason);
       this.check();
     }
@@ -260,6 +261,7 @@ export class Lease {
   async #sendOnce(call) {
     this.#releases++;
     const { outcome } = await first(this.#transport.run(call));
+    this.#hold.registration?.drop();
     // Another call, or an attempt in doubt, may have released it.
     if (outcome === 'RELEASED' || this.#releases > 1 || call.inDoubt || this.#hold.isLost) return;
     const lease = `the lease ${quoted(this.name)} with token ${this.token}`;

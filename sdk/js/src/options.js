@@ -99,6 +99,7 @@ const TERMS = {
   data: unchecked,
   labels: unchecked,
   drainMs: delay,
+  guarded: flag,
 };
 /** @type {Checks} */
 const QUEUE = {
@@ -137,6 +138,7 @@ export const HEARTBEAT = {
   retentionMs: milliseconds,
   data: unchecked,
   labels: unchecked,
+  guarded: flag,
 };
 /** @type {Checks} */
 export const STOP_HEARTBEAT = { keep: flag };

@@ -1,6 +1,6 @@
 // Follows the request with which a worker stays in its group.
 import { randomUUID } from 'node:crypto';
-import { MAX_QUEUE_SILENCE_MS } from './acquire.js';
+import { MAX_QUEUE_SILENCE_MS, register } from './acquire.js';
 import { isTemporary, TenureError, TOO_OLD } from './errors.js';
 import { sleep } from './signals.js';
 
@@ -18,11 +18,13 @@ const REJOIN_DELAY_MS = 250;
  */
 /**
  * @typedef {object} Target The lease of a group, and the parts of the client.
+ * @property {string} namespace
  * @property {string} name
  * @property {string} path
  * @property {import('./transport.js').Transport} transport
  * @property {import('./keeper.js').Keeper} keeper
  * @property {import('./abandoned.js').Abandoned} abandoned
+ * @property {import('./guard.js').Guard | undefined} guard
  * @property {(task: Promise<unknown>) => Promise<unknown>} track
  * @property {object} options
  */
@@ -30,6 +32,8 @@ const REJOIN_DELAY_MS = 250;
 export class Place {
   #target;
   #body;
+  /** @type {import('./guard.js').Registration | undefined} */
+  registration;
   #hasJoined = false;
   #mayExist = false;
   /** @type {Map<number, number>} The newest token that was offered for each number, because offers are repeated. */
@@ -37,12 +41,14 @@ export class Place {
 
   /**
    * @param {Target} target
-   * @param {{ holder: string, shards: number, reclaim?: boolean }} body
+   * @param {import('./group.js').Plan} plan
    */
-  constructor(target, body) {
+  constructor(target, plan) {
+    const { body } = plan;
     this.#target = target;
     if (body.reclaim) target.keeper.noteReclaim(target.path, body.holder);
     this.#body = { ...body, requestId: randomUUID() };
+    this.registration = register(target, plan, this.#body.requestId);
   }
 
   /**
@@ -66,7 +72,9 @@ export class Place {
   async giveUp() {
     const { transport, path } = this.#target;
     const { holder, requestId } = this.#body;
+    this.registration?.dropAtExpiry();
     if (this.#mayExist) await transport.release(`${path}/release`, { holder, requestId });
+    this.registration?.drop();
   }
 
   /** @param {AbortSignal} signal */

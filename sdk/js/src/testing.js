@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { rm } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 import { Client } from './client.js';
+import { WITHOUT_GUARD } from './guard.js';
 
 const ARGUMENTS = 'dev --base-port 0 --temporary --replicas 1 --json --exit-with-parent --log-level warn'.split(' ');
 const HOW_TO_INSTALL =
@@ -66,7 +67,7 @@ export class TestServer {
 
   /** @param {import('../index.d.ts').ClientOptions} [options] */
   client(options) {
-    const client = new Client({ ...NO_CREDENTIALS, urls: this.urls, ...options });
+    const client = new Client({ ...NO_CREDENTIALS, [WITHOUT_GUARD]: true, urls: this.urls, ...options });
     this.#clients.push(client);
     return client;
   }

@@ -83,8 +83,41 @@ async function observe(election, signal) {
   else for await (const state of election.observeStates({ signal })) show(state);
 }
 
+/**
+ * Prints each change of `guarded` in the status, which earlier releases lack.
+ * @param {import('../index.d.ts').Election} election
+ */
+function reportGuard(election) {
+  if (!process.env.TENURE_GUARD || fault === 'observe') return;
+  let shown = false;
+  setInterval(() => {
+    if (Boolean(election.status?.().guarded) === shown) return;
+    shown = !shown;
+    console.log(shown ? 'guarded' : 'unguarded');
+  }, 10).unref();
+}
+
+/**
+ * Works under a plain lock, and acquires it again after each loss.
+ * @param {AbortSignal} signal
+ */
+async function lock(signal) {
+  while (!signal.aborted) {
+    const lease = await client.acquire(name, { holder, durationMs, signal }).catch((error) => {
+      if (error !== signal.reason) throw error;
+    });
+    if (!lease) return;
+    for (let now = Date.now(); !signal.aborted && lease.remainingMs() > 0; now = Date.now()) {
+      console.log(`working ${now * 1000} ${lease.token}`);
+      await setTimeout(STEP_MS);
+    }
+    await lease.release();
+  }
+}
+
 async function runOlder(signal) {
   const election = client.election(name, { holder, durationMs, ...(released ? {} : { releaseOnError: false }) });
+  reportGuard(election);
   const lead = (stop, lease) => {
     const held = lease.signal;
     return work(stop, lease.token, () => isOpen(held) || passes(() => lease.check()) || lease.remainingMs() > 0);
@@ -98,6 +131,7 @@ async function runOlder(signal) {
 
 async function runUntil(signal) {
   const election = client.election(name, { holder, ...(durationMs === 15_000 ? {} : { durationMs }) });
+  reportGuard(election);
   const options = fault === 'sick' ? { healthCheck: () => !existsSync(process.env.ELECTION_SICK_FILE) } : {};
   const lead = (term) =>
     work(term.signal, term.token, () => election.isLeader() || term.isLeader() || passes(term.check));
@@ -129,6 +163,7 @@ process.on('SIGTERM', () => {
 if (fault !== 'heartbeat') console.log(fault === 'observe' ? 'observing' : 'campaigning');
 try {
   if (fault === 'heartbeat') await beat(shutdown.signal);
+  else if (fault === 'lock') await lock(shutdown.signal);
   else await (calls || fault === 'observe' ? runOlder : runUntil)(shutdown.signal);
 } finally {
   await (closing ?? client.close());
