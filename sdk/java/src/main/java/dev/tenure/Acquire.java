@@ -1,5 +1,6 @@
 package dev.tenure;
 
+import dev.tenure.Guard.Registration;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.HashMap;
@@ -15,12 +16,12 @@ import java.util.stream.Stream;
 
 /**
  * The way to a lease: the queue, the claim of the grant, and the release of whatever no {@link Lease} takes over. The
- * due time is null unless the request is for a run.
+ * due time is null unless the request is for a run. The guard kind is null if the request must not register.
  */
 record Acquire(
         Client client, String name, String holder, Duration duration, Hold.Terms terms, byte[] data,
         Map<String, String> labels, boolean reclaim, Standing standing, IntConsumer onQueued, Instant dueTime,
-        boolean claimFirst, boolean releaseOnError, String namespace, Duration retention) {
+        boolean claimFirst, boolean releaseOnError, String namespace, Duration retention, String guardKind) {
 
     /** The longest wait of one request. Longer waits are made of several. */
     private static final long MAX_WAIT = 24 * 3600 * Clock.SECOND;
@@ -38,7 +39,23 @@ record Acquire(
     /** Returns the same request with other settings. The retention may be null. */
     Acquire with(Hold.Terms terms, boolean reclaim, IntConsumer onQueued, String namespace, Duration retention) {
         return new Acquire(client, name, holder, duration, terms, data, labels, reclaim, standing, onQueued, dueTime,
-                claimFirst, releaseOnError, namespace, retention);
+                claimFirst, releaseOnError, namespace, retention, guardKind);
+    }
+
+    /** Returns the same request, which registers with the guard as this kind. It never registers if either is null. */
+    Acquire as(String kind) {
+        return new Acquire(client, name, holder, duration, terms, data, labels, reclaim, standing, onQueued, dueTime,
+                claimFirst, releaseOnError, namespace, retention, guardKind == null ? null : kind);
+    }
+
+    /** Returns the guard with which the request registers, or null. */
+    Guard guard() {
+        return guardKind == null ? null : client.guard;
+    }
+
+    /** Tells the guard of a request id that is about to be sent. */
+    Registration register(String id) {
+        return guard() == null ? Registration.NONE : guard().add(id, this);
     }
 
     String path() {
@@ -75,17 +92,22 @@ record Acquire(
             Call call = prepare(id, Math.min(wait - (sent - begun), MAX_WAIT));
             call.listener = listener;
             boolean mustGiveUp = false;
+            Registration registration = Registration.NONE;
             client.beginAcquire(call);
             abandoned.thenRun(call::close);
             try (call) {
+                registration = register(id);
+                listener.registered(registration != Registration.NONE);
                 Json answer = call.next();
                 mustGiveUp = true;
                 answer = decision(call, answer);
                 if (answer.has("granted")) {
                     listener.accepted(answer);
-                    Optional<Lease> lease = accept(call, answer.get("granted"), sent);
+                    Optional<Lease> lease = accept(call, answer.get("granted"), sent, registration);
                     if (lease.isPresent()) {
                         mustGiveUp = call.inDoubt = false;
+                        // The hold has taken it over.
+                        registration = Registration.NONE;
                         return lease;
                     }
                 }
@@ -110,8 +132,9 @@ record Acquire(
             } finally {
                 // Even after a denial, an attempt that was cut off may still arrive and be granted.
                 if (mustGiveUp || call.inDoubt) {
-                    startGivingUp(call, id, onRelease);
+                    startGivingUp(call, id, registration, onRelease);
                 } else {
+                    registration.drop();
                     client.end(call);
                 }
             }
@@ -175,7 +198,8 @@ record Acquire(
     }
 
     /** Returns the lease of a grant, which is then being renewed, or nothing if the grant is over. */
-    private Optional<Lease> accept(Call call, Json granted, long sent) throws InterruptedException {
+    private Optional<Lease> accept(Call call, Json granted, long sent, Registration registration)
+            throws InterruptedException {
         LeaseInfo info = LeaseInfo.of(granted.get("lease"));
         standing.checkGrant(info);
         if (dueTime != null && !info.dueTime().equals(Optional.of(dueTime))) {
@@ -186,6 +210,10 @@ record Acquire(
             return Optional.empty();
         }
         hold.askToYield(granted.get("lease"), call.attemptSent);
+        if (registration != Registration.NONE) {
+            hold.registration = registration;
+            hold.ended.thenRun(registration::dropAtExpiry);
+        }
         var lease = new Lease(this, info.number(), hold, null);
         lease.followsFailure = info.results().map(results -> results.failures() > 0).orElse(false);
         // Once the lease is renewed, no allocation may fail before the caller has it.
@@ -235,6 +263,16 @@ record Acquire(
         return renewal;
     }
 
+    /** Prepares a call with a result, which is sent again without one to a replica that is too old for it. */
+    Call report(String route, Map<String, Object> body, HoldResult outcome) {
+        if (outcome != null) {
+            body.put("result", outcome.fields());
+        }
+        var call = new Call(client.transport, () -> path() + route, body);
+        call.dropOptionalFields = () -> body.keySet().removeAll(List.of("result", "next"));
+        return call;
+    }
+
     /** Ends the place or the grant of a request. */
     Json releaseId(String id) throws InterruptedException {
         String path = path() + "/release";
@@ -252,9 +290,11 @@ record Acquire(
         }
     }
 
-    private void startGivingUp(Call call, String id, Consumer<CompletableFuture<Void>> onRelease) {
+    private void startGivingUp(
+            Call call, String id, Registration registration, Consumer<CompletableFuture<Void>> onRelease) {
+        registration.dropAtExpiry();
         try {
-            onRelease.accept(CompletableFuture.runAsync(() -> giveUp(call, id), Threads::startOrRun));
+            onRelease.accept(CompletableFuture.runAsync(() -> giveUp(call, id, registration), Threads::startOrRun));
         } catch (OutOfMemoryError full) {
             // Closing the client must not wait for a release that was never sent.
             client.end(call);
@@ -262,9 +302,10 @@ record Acquire(
         }
     }
 
-    private void giveUp(Call call, String id) {
+    private void giveUp(Call call, String id, Registration registration) {
         try {
             releaseId(id);
+            registration.drop();
         } catch (TenureException | InterruptedException failure) {
             // The place or the grant runs out by itself.
         } finally {

@@ -22,8 +22,13 @@ final class Candidacy {
     /** The signals of the runUntil or the elector in progress, or null. */
     private final AtomicReference<RunSignals> run = new AtomicReference<>();
     private volatile TenureException lastError;
+    /** The guard with which the candidate registers, or null. */
+    private final Guard guard;
+    /** True if the guard had no room for the newest request. */
+    private volatile boolean isUnregistered;
 
-    Candidacy(Warnings warnings) {
+    Candidacy(Warnings warnings, Guard guard) {
+        this.guard = guard;
         credentials = new CredentialGrace(warnings);
     }
 
@@ -61,6 +66,11 @@ final class Candidacy {
             public boolean failed(TenureException failure) {
                 lastError = failure;
                 return credentials.retries(failure, patience, Clock.now());
+            }
+
+            @Override
+            public void registered(boolean isRegistered) {
+                isUnregistered = !isRegistered;
             }
         };
     }
@@ -112,7 +122,8 @@ final class Candidacy {
         Duration remaining = lease == null ? Duration.ZERO : lease.remaining();
         State state = lease == null ? stateWithoutLease() : remaining.isZero() ? State.STOPPING : State.LEADING;
         OptionalLong token = state == State.LEADING ? OptionalLong.of(lease.token()) : OptionalLong.empty();
-        return new ElectionStatus(state, token, remaining, terms.get(), Optional.ofNullable(lastError));
+        boolean guarded = guard != null && !isUnregistered && guard.isGuarded();
+        return new ElectionStatus(state, token, remaining, terms.get(), Optional.ofNullable(lastError), guarded);
     }
 
     private State stateWithoutLease() {

@@ -27,6 +27,8 @@ public final class Client implements AutoCloseable {
     final Abandoned abandoned = new Abandoned();
     final WorkRegistry works = new WorkRegistry();
     final String namespace;
+    /** Null unless TENURE_GUARD is set. */
+    final Guard guard;
     /** The path of the namespace. */
     private final String prefix;
     /** The acquires, watches and repeated releases that closing ends. */
@@ -38,8 +40,9 @@ public final class Client implements AutoCloseable {
     private final Semaphore openReports = new Semaphore(Report.MAX_OPEN);
     private volatile boolean closed;
 
-    Client(Transport transport, String namespace) {
+    Client(Transport transport, String namespace, Guard guard) {
         this.transport = transport;
+        this.guard = guard;
         this.namespace = namespace;
         keeper = new Keeper(transport);
         prefix = prefix(namespace);

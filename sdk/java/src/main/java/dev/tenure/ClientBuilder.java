@@ -32,7 +32,7 @@ public final class ClientBuilder {
         explicit.clear();
     }
 
-    /** Ignores the variables TENURE_URLS, TENURE_CA, TENURE_CERT, TENURE_KEY and TENURE_TOKEN_FILE. */
+    /** Ignores the variables TENURE_URLS, TENURE_CA, TENURE_CERT, TENURE_KEY, TENURE_TOKEN_FILE and TENURE_GUARD. */
     public ClientBuilder ignoreEnvironment() {
         explicit.add("ignoreEnvironment");
         urls = isSet("urls") ? urls : null;
@@ -175,7 +175,8 @@ public final class ClientBuilder {
                     + "but only the command line and the Rust SDK read it: set TENURE_URLS to the HTTP addresses of "
                     + "the replicas");
         }
-        return new Client(transport, namespace);
+        Optional<String> guard = isSet("ignoreEnvironment") ? Optional.empty() : variable("TENURE_GUARD");
+        return new Client(transport, namespace, guard.isPresent() ? Guard.at(guard.get()) : null);
     }
 
     private ClientBuilder note(String option, boolean isSet) {

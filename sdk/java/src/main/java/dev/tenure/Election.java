@@ -50,7 +50,7 @@ public final class Election {
 
     Election(Acquire acquire, Duration stopBefore) {
         this.acquire = acquire;
-        candidacy = new Candidacy(acquire.client().transport.warnings);
+        candidacy = new Candidacy(acquire.client().transport.warnings, acquire.guard());
         settings = new RunSettings(acquire.duration(), stopBefore);
     }
 

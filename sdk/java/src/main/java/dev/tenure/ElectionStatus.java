@@ -11,9 +11,18 @@ import java.util.OptionalLong;
  * @param remaining how much longer it leads if no renewal succeeds, or zero unless it leads
  * @param terms the number of times that it was elected
  * @param lastError why its last attempt to campaign failed, until it is queued or elected
+ * @param guarded true if it registers with {@code tenure guard}, and the guard has confirmed that it watches this
+ *     process
  */
 public record ElectionStatus(
-        State state, OptionalLong token, Duration remaining, long terms, Optional<TenureException> lastError) {
+        State state, OptionalLong token, Duration remaining, long terms, Optional<TenureException> lastError,
+        boolean guarded) {
+    /** Makes the status of a candidate that is not guarded. */
+    public ElectionStatus(
+            State state, OptionalLong token, Duration remaining, long terms, Optional<TenureException> lastError) {
+        this(state, token, remaining, terms, lastError, false);
+    }
+
     /** What a candidate is doing. */
     public enum State {
         /** It neither campaigns nor leads. */

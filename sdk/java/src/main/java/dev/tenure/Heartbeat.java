@@ -196,6 +196,7 @@ public final class Heartbeat implements AutoCloseable {
                 unreported = hold.ended.join().equals(Hold.NOT_RENEWED) ? lease : null;
                 publish(status(), null);
             } else if (keepsLease) {
+                hold.registration.drop();
                 hold.ended.complete(ShardSet.KEPT);
             } else if (!hold.ended.isDone()) {
                 hold.report.isShuttingDown = true;

@@ -72,12 +72,22 @@ public final class HeartbeatBuilder {
     }
 
     /**
+     * Sets whether the lease registers with the guard that TENURE_GUARD names, which ends it if this process dies. The
+     * default is true. Set it to false if the lease protects something that outlives this process, such as a child
+     * process or an address.
+     */
+    public HeartbeatBuilder guarded(boolean guarded) {
+        lease.guarded(guarded);
+        return this;
+    }
+
+    /**
      * Starts the heartbeat on a daemon thread, and returns at once.
      *
      * @throws TenureException of the kind MISUSE for a wrong duration. {@link Heartbeat#status} reports other errors.
      */
     public Heartbeat start() {
-        Acquire request = lease.prepare();
+        Acquire request = lease.prepare().as("heartbeat");
         long interval = renewEvery == null ? request.duration().toNanos() / 4 : renewEvery.toNanos();
         Hold.Terms longest = request.terms();
         var terms = new Hold.Terms(longest.stopBefore(), Math.min(interval, longest.renewEvery()), JITTER);

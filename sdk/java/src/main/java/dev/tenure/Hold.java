@@ -65,6 +65,8 @@ final class Hold {
     long due;
     /** The error of the last renewal, or null. */
     volatile Exception failure;
+    /** A shard has no registration of its own, because that of its worker covers it. */
+    volatile Guard.Registration registration = Guard.Registration.NONE;
     private volatile boolean isReleased;
     private volatile boolean isEndedByClose;
     private long deadline;
@@ -165,6 +167,7 @@ final class Hold {
     void apply(Json result, long sent) {
         if (result.has("lost")) {
             ended.complete(result.get("lost").text("reason"));
+            registration.drop();
         } else {
             renewed(Clock.now(), sent, result.get("renewed").duration("duration").toNanos());
             askToYield(result.get("renewed"), sent);

@@ -354,7 +354,7 @@ public final class Lease implements AutoCloseable {
         }
         try {
             // A hold that counts as lost here may still last at the cluster, and then saves a second run.
-            report("/complete", body, outcome).only();
+            request.report("/complete", body, outcome).only();
             completed = true;
             if (result == null) {
                 // The cluster ignores the result of a second completion, so the release must bring it.
@@ -365,6 +365,7 @@ public final class Lease implements AutoCloseable {
                 throw failure.ofNewCall();
             }
             hold.ended.complete(failure.endReason);
+            hold.registration.drop();
             check();
         }
     }
@@ -522,6 +523,7 @@ public final class Lease implements AutoCloseable {
 
     /** Logs a loss that only the response to a release reveals. */
     private void noteReleaseResponse(Json response, boolean isOnlyAttempt) {
+        hold.registration.drop();
         String outcome = response.text("outcome");
         boolean hadEnded = outcome.equals("NOT_HOLDER") || outcome.equals("ALREADY_RELEASED")
                 && (isOnlyAttempt || response.get("lease").text("state").equals("EXPIRED"));
@@ -572,22 +574,12 @@ public final class Lease implements AutoCloseable {
         }
     }
 
-    /** Prepares a call with a result, which is sent again without one to a replica that is too old for it. */
-    private Call report(String route, Map<String, Object> body, HoldResult outcome) {
-        if (outcome != null) {
-            body.put("result", outcome.fields());
-        }
-        var call = new Call(client.transport, () -> request.path() + route, body);
-        call.dropOptionalFields = () -> body.keySet().removeAll(List.of("result", "next"));
-        return call;
-    }
-
     private Call releaseCall(long timeout, String successor) {
         var body = new HashMap<String, Object>(Map.of("token", hold.token));
         if (!successor.isEmpty()) {
             body.put("successor", successor);
         }
-        Call call = report("/release", body, result);
+        Call call = request.report("/release", body, result);
         call.isRelease = true;
         call.report = hold.report.header(hold, result, client.isClosed());
         releasesPrepared.incrementAndGet();

@@ -24,6 +24,7 @@ public final class LeaseBuilder {
     private Duration stopBefore;
     private boolean claimFirst = true;
     private boolean releaseOnError = true;
+    private boolean guarded = true;
     private byte[] data = {};
     private Map<String, String> labels = Map.of();
     private boolean reclaim;
@@ -79,6 +80,16 @@ public final class LeaseBuilder {
      */
     public LeaseBuilder releaseOnError(boolean releaseOnError) {
         this.releaseOnError = releaseOnError;
+        return this;
+    }
+
+    /**
+     * Sets whether the lease registers with the guard that TENURE_GUARD names, which ends it if this process dies. The
+     * default is true. Set it to false if the lease protects something that outlives this process, such as a child
+     * process or an address.
+     */
+    public LeaseBuilder guarded(boolean guarded) {
+        this.guarded = guarded;
         return this;
     }
 
@@ -205,7 +216,8 @@ public final class LeaseBuilder {
         } else if (priority != 0 || preemptAfter != null || onQueued != null) {
             throw TenureException.misuse("workers have no rank: leave priority, preemptAfter and onQueued out");
         }
-        return ShardGroup.join(prepare(), count);
+        // The shards of a worker that reclaims must outlast its restart.
+        return ShardGroup.join(prepare().as(reclaim ? null : "worker"), count);
     }
 
     /**
@@ -265,8 +277,9 @@ public final class LeaseBuilder {
             throw TenureException.misuse("reclaim excludes limit and shared, as a name may hold several subleases");
         }
         var terms = Hold.Terms.of(nanos, stopBefore);
+        String kind = dueTime == null ? "lease" : "run";
         return new Acquire(client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, standing,
                 onQueued == null ? position -> {} : onQueued, dueTime, claimFirst, releaseOnError, client.namespace,
-                null);
+                null, guarded ? kind : null);
     }
 }

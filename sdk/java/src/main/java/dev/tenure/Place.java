@@ -25,6 +25,7 @@ final class Place {
     /** The newest token that was offered for each number, because offers are repeated. */
     private final Map<Integer, Long> known = new HashMap<>();
     private final CredentialGrace credentials;
+    private volatile Guard.Registration registration = Guard.Registration.NONE;
     private boolean mayExist;
     private Call call;
     private boolean stopped;
@@ -37,6 +38,16 @@ final class Place {
         }
         body = request.body(id);
         body.put("shards", count);
+    }
+
+    /** Tells the guard of the request, before it is followed. */
+    void register() {
+        registration = request.register(id);
+    }
+
+    /** Keeps the guard from ending the shards of this worker. */
+    void unregister() {
+        registration.drop();
     }
 
     /** Puts each new offer into the queue, and repeats the request until it is stopped or the place is gone. */
@@ -74,6 +85,7 @@ final class Place {
 
     synchronized void stop() {
         stopped = true;
+        registration.dropAtExpiry();
         if (call != null) {
             call.close();
         }
@@ -84,6 +96,7 @@ final class Place {
         if (mayExist) {
             request.releaseId(id);
         }
+        unregister();
     }
 
     private synchronized Call nextCall() {

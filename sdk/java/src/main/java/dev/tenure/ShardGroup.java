@@ -56,6 +56,7 @@ public final class ShardGroup implements AutoCloseable {
         }
         var group = new ShardGroup(request, count);
         group.client.add(group);
+        group.place.register();
         Transport.THREADS.execute(group::listen);
         Transport.THREADS.execute(group::work);
         try {
@@ -124,6 +125,9 @@ public final class ShardGroup implements AutoCloseable {
     }
 
     private void close(boolean keep) {
+        if (keep) {
+            place.unregister();
+        }
         stop(new End(keep, null));
         finish(left);
         if (keep) {

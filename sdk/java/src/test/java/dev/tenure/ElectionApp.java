@@ -7,8 +7,10 @@ import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiConsumer;
+import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
 
 /** The application of the election matrix. sdk-tests/README.md describes its arguments and its log. */
@@ -43,7 +45,7 @@ final class ElectionApp {
             signal.complete(null);
             if (fault.equals("close")) {
                 client.close();
-            } else if (fault.equals("observe") || !calls.isEmpty()) {
+            } else if (fault.equals("observe") || fault.equals("lock") || !calls.isEmpty()) {
                 main.interrupt();
             }
             int code = exitCode.completeOnTimeout(1, 10, TimeUnit.MINUTES).join();
@@ -58,6 +60,8 @@ final class ElectionApp {
                     observe(client.lease(args[1]).election(), calls.equals("released"));
                 } else if (fault.equals("heartbeat")) {
                     candidate(calls).beat(client, args[1], duration, signal);
+                } else if (fault.equals("lock")) {
+                    lock(client.lease(args[1]).holder(args[2]).duration(duration), duration);
                 } else {
                     candidate(calls).run(client.lease(args[1]).holder(args[2]), fault, duration, signal);
                 }
@@ -91,6 +95,38 @@ final class ElectionApp {
         return Stream.of(type.getMethods()).filter(method -> method.getName().equals(name)).findAny();
     }
 
+    /** Starts to print each change of {@code guarded} in the status, if there is a guard and the SDK knows of it. */
+    static void reportGuard(Election election) {
+        if (System.getenv().getOrDefault("TENURE_GUARD", "").isEmpty()) {
+            return;
+        }
+        Optional<Method> status = method(Election.class, "status");
+        status.flatMap(found -> method(found.getReturnType(), "guarded")).ifPresent(guarded -> {
+            var reporter = new Thread(new FutureTask<Void>(() -> {
+                for (boolean shown = false; ; Thread.sleep(10)) {
+                    if (guarded.invoke(status.get().invoke(election)).equals(!shown)) {
+                        shown = !shown;
+                        System.out.println(shown ? "guarded" : "unguarded");
+                    }
+                }
+            }));
+            reporter.setDaemon(true);
+            reporter.start();
+        });
+    }
+
+    /** Works under a plain lock until an interrupt, and acquires it again after each loss. */
+    private static void lock(LeaseBuilder builder, Duration duration) throws InterruptedException {
+        var work = new FaultyWork("lock", duration, Duration.ZERO);
+        System.out.println("campaigning");
+        while (!Thread.interrupted()) {
+            try (Lease lease = builder.acquire()) {
+                BooleanSupplier holds = () -> !lease.remaining().isZero();
+                work.run(lease.token(), holds, () -> !holds.getAsBoolean() || Thread.currentThread().isInterrupted());
+            }
+        }
+    }
+
     private static void observe(Election election, boolean isReleased) throws Exception {
         BiConsumer<Optional<Election.Leader>, Boolean> show = (leader, isCurrent) -> System.out.println(isCurrent
                 ? "sees " + micros() + " " + leader.map(Election.Leader::token).orElse(0L) : "unknown " + micros());
@@ -121,9 +157,11 @@ final class ElectionApp {
                     Thread.currentThread()::isInterrupted);
         };
         System.out.println("campaigning");
+        Election election = builder.election();
+        reportGuard(election);
         while (true) {
             try {
-                run.invoke(builder.election(), work);
+                run.invoke(election, work);
             } catch (InvocationTargetException ended) {
                 if (!(ended.getCause() instanceof LeaseLostException)) {
                     throw ended.getCause() instanceof Exception cause ? cause : ended;

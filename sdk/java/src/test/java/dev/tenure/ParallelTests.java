@@ -22,7 +22,8 @@ final class ParallelTests {
         return Stream
                 .of(HeapTests.class, RunUntilTests.class, HealthCheckTests.class, ElectorTests.class,
                         CloseTests.class, LossLogTests.class, HeartbeatTests.class, CredentialTests.class,
-                        TestServerTests.class, ReadmeTests.class, TermPolicyTests.class, ReportTests.class)
+                        TestServerTests.class, ReadmeTests.class, TermPolicyTests.class, ReportTests.class,
+                        GuardTests.class)
                 .flatMap(type -> Stream.of(type.getDeclaredMethods()).sorted(Comparator.comparing(Method::getName)))
                 .filter(method -> Modifier.isPublic(method.getModifiers()) && selected.test(method.getName()))
                 .toList();

@@ -17,6 +17,7 @@ final class RunUntilApp implements ElectionApp.Candidate {
         }
         var work = new FaultyWork(fault, duration, duration.dividedBy(4));
         System.out.println("campaigning");
+        ElectionApp.reportGuard(election);
         try {
             election.runUntil(fault.equals("close") ? new CompletableFuture<>() : signal, term -> work.run(
                     term.token(), () -> leads(election, term, fault, signal), term::isCancelled));
