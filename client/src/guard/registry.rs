@@ -238,28 +238,31 @@ impl State {
 
     fn apply(&mut self, path: &Path, answer: Answer) {
         match answer {
-            Answer::Guarded => self.set_status(path, true, "has accepted this process"),
-            Answer::Refused(reason) => self.set_status(path, false, &format!("has refused this process ({reason})")),
+            Answer::Guarded => self.set_status(path, None),
+            Answer::Refused(reason) => self.set_status(path, Some(&format!("has rejected this process ({reason})"))),
         }
     }
 
     fn disconnect(&mut self, path: &Path, error: &io::Error) {
         self.socket = None;
-        self.set_status(path, false, &format!("is not available ({error})"));
+        self.set_status(path, Some(&format!("is not available ({error})")));
     }
 
     /// Notes the status, and announces it unless the last notice had the same.
-    fn set_status(&mut self, path: &Path, guarded: bool, event: &str) {
+    fn set_status(&mut self, path: &Path, problem: Option<&str>) {
+        let guarded = problem.is_none();
         self.is_guarded = guarded;
         if self.notices.borrow().as_ref().is_some_and(|last| last.guarded == guarded) {
             return;
         }
-        let consequence = if guarded {
-            "its leases end as soon as it dies"
-        } else {
-            "leases of this process expire as usual after a crash"
+        let path = path.display();
+        let text = match problem {
+            None => format!("guarded by {path}: the leases of this process end as soon as it dies"),
+            Some(problem) => {
+                format!("the guard at {path} {problem}: leases of this process expire as usual after a crash")
+            }
         };
-        let text = shown(&format!("the guard at {} {event}: {consequence}", path.display())).into_owned();
+        let text = shown(&text).into_owned();
         let notice = GuardNotice { guarded, text };
         self.notices.send_replace(Some(notice.clone()));
         self.unlogged.push(notice);
@@ -358,7 +361,7 @@ mod tests {
     fn trouble_is_announced_again_only_after_the_guard_has_accepted() {
         let mut state = State::default();
         for guarded in [false, false, true, true, false, false] {
-            state.set_status(Path::new("guard"), guarded, "answers");
+            state.set_status(Path::new("guard"), (!guarded).then_some("is absent"));
         }
         assert_eq!(state.unlogged.iter().map(|notice| notice.guarded).collect::<Vec<_>>(), [false, true, false]);
     }

@@ -38,9 +38,9 @@ async fn elect_and_heartbeat_register_and_report_the_guard() -> anyhow::Result<(
         prints(&tool, state).await?;
         tool.says(&format!("the guard at {} is not available", guard.path().display())).await?;
         guard.listen()?;
-        tool.says("has accepted this process").await?;
+        tool.says("guarded by").await?;
         guard.say(r#"{"guarded":false,"reason":"no\nproof"}"#)?;
-        tool.says(r"has refused this process (no\nproof): leases of this process expire as usual").await?;
+        tool.says(r"has rejected this process (no\nproof): leases of this process expire as usual").await?;
         let notes = stop(tool).await?;
         ensure!(notes.matches("the guard at").count() == 3 && !notes.contains(IGNORED), "{notes}");
         guard.sees(&events).await?;
@@ -103,7 +103,7 @@ async fn supervising_commands_register_as_pid_1() -> anyhow::Result<()> {
     ] {
         let guard = MockGuard::start()?;
         let tool = start(&cluster, &guard, AS_PID_1, words)?;
-        tool.says("has accepted this process").await?;
+        tool.says("guarded by").await?;
         guard.sees(&[event]).await?;
     }
     let guard = MockGuard::start()?;
