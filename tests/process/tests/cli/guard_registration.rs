@@ -42,7 +42,7 @@ async fn elect_and_heartbeat_register_and_report_the_guard() -> anyhow::Result<(
         guard.say(r#"{"guarded":false,"reason":"no\nproof"}"#)?;
         tool.says(r"has rejected this process (no\nproof): leases of this process expire as usual").await?;
         let notes = stop(tool).await?;
-        ensure!(notes.matches("the guard at").count() == 3 && !notes.contains(IGNORED), "{notes}");
+        ensure!(notes.matches("guard.sock").count() == 3 && !notes.contains(IGNORED), "{notes}");
         guard.sees(&events).await?;
     }
     cluster.passed()
