@@ -1,4 +1,4 @@
-//go:build !unix
+//go:build !linux
 
 package tenure
 
@@ -7,8 +7,8 @@ import (
 	"net"
 )
 
-var errNoUnixSockets = errors.New("this system has no Unix sockets")
+var errNotLinux = errors.New("the guard works only on Linux")
 
-func socketIdentity(string) (string, error) { return "", errNoUnixSockets }
+func socketIdentity(string) (string, error) { return "", errNotLinux }
 
-func writeWithoutWaiting(*net.UnixConn, []byte) (int, error) { return 0, errNoUnixSockets }
+func writeWithoutWaiting(*net.UnixConn, []byte) (int, error) { return 0, errNotLinux }

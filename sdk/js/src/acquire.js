@@ -40,7 +40,8 @@ export function planOf(options) {
 }
 
 /** Tells the guard of a request that is about to be sent, unless its lease may outlive the process. */
-export function register({ guard, namespace, name }, { guarded, kind, terms, body, onRegistered }, requestId) {
+export function register({ guard, namespace, name }, plan, requestId) {
+  const { guarded, kind, terms, body, onRegistered } = plan;
   if (!guard || !guarded) return undefined;
   const registration = guard.add(requestId, terms.duration, { namespace, name, holder: body.holder, kind });
   onRegistered?.(Boolean(registration));

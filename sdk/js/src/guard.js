@@ -3,6 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { Socket } from 'node:net';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { quoted, warn } from './warnings.js';
 
 const MAX_OPEN = 10_000;
@@ -121,9 +122,11 @@ export class Guard {
       // Without allowHalfOpen, Node.js would call shutdown(2), which also affects other holders of the socket.
       const socket = new Socket({ allowHalfOpen: true });
       this.#socket = socket;
-      socket.on('error', (error) => socket === this.#socket && this.#disconnect(error.message));
-      socket.on('end', () => socket === this.#socket && this.#disconnect('it has closed the connection'));
-      socket.on('data', (data) => socket === this.#socket && this.#read(data.toString('latin1')));
+      const fail = (/** @type {string} */ reason) => socket === this.#socket && this.#disconnect(reason);
+      socket.on('error', (/** @type {Error} */ error) => fail(error.message));
+      socket.on('end', () => fail('it has closed the connection'));
+      socket.setEncoding('latin1');
+      socket.on('data', (/** @type {string} */ bytes) => socket === this.#socket && this.#read(bytes));
       socket.connect({ path: this.#path }).unref();
       processId ??= randomUUID();
       const hello = lineOf({ v: 1, process: processId, boot: bootId(), socket: `${dev}:${ino}` });
