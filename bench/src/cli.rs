@@ -119,6 +119,9 @@ pub(crate) enum Command {
     /// Be some of the clients of `holders`.
     #[command(hide = true)]
     Hold(Hold),
+    /// Be one of the processes of `succession --kills`.
+    #[command(hide = true)]
+    Victim(crate::scenario::Victim),
     /// Measure the time from an elected leader's resignation or crash until its successor leads: first in a healthy
     /// cluster, then with one follower partitioned from its peers. This implies --secure.
     Succession {
@@ -131,6 +134,10 @@ pub(crate) enum Command {
         /// Make etcd's candidates use WithRequireLeader, which its Go client does not do by default.
         #[arg(long)]
         require_leader: bool,
+        /// Instead, kill this many leaders that are real processes. Tenure's use `tenure guard`, whose costs are also
+        /// measured. This needs the program `tenure` beside `tenured`.
+        #[arg(long, value_name = "COUNT", conflicts_with_all = ["elections", "require_leader"])]
+        kills: Option<usize>,
     },
     /// Acquire and release at the full rate for minutes, and measure refusals and the growth of memory. This implies
     /// --start.

@@ -44,7 +44,7 @@ use crate::{
     load::Plan,
     report::{Figure, Goal, Quantity},
     scenario::{
-        Case, Fanout, Size, Succession,
+        Case, Fanout, Kills, Size, Succession,
         kube::{self, Kube},
     },
     tenure::{contend::Claim, kube::Format},
@@ -113,6 +113,7 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
     match command {
         Command::Compare(compare) => compare.run(&factory, setup.seconds, setup.rounds, setup.round_trip).await,
         Command::Hold(hold) => hold.run(setup.target[0], &setup.endpoints).await,
+        Command::Victim(victim) => victim.run(setup.target[0], &setup.endpoints).await,
         Command::Against(against) => against.run(&factory.binaries, plan, setup.json).await,
         Command::KubeApiserver(apiserver) => apiserver.run(&factory.binaries, plan, setup.json).await,
         Command::Sharing(sharing) => sharing.run(&cluster_for_sdk(&factory, &setup).await?, plan, setup.json).await,
@@ -235,7 +236,11 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
                 Case::Holders { count: clients, lease }
             }])
         }
-        Command::Succession { elections, lease_ms, require_leader } => {
+        Command::Succession { kills: Some(count), lease_ms, .. } => {
+            within("--kills", count, MAX_COUNT)?;
+            Ok(vec![Case::Kills(Kills { count, lease: Duration::from_millis(lease_ms) })])
+        }
+        Command::Succession { elections, lease_ms, require_leader, kills: None } => {
             within("--elections", elections, 1_000)?;
             let lease = Duration::from_millis(lease_ms);
             let case = |partition| Case::Succession(Succession { elections, lease, partition, require_leader });

@@ -172,6 +172,11 @@ struct Status {
 }
 
 impl Cluster {
+    /// Returns the path of the `tenured` that a new cluster runs.
+    pub(crate) fn tenured(&self) -> anyhow::Result<PathBuf> {
+        tenure::binary(self.binaries.as_ref().and_then(|binaries| binaries.tenured.as_deref()))
+    }
+
     /// Returns a cluster that runs already, by its client addresses.
     pub(crate) fn running(target: Target, endpoints: &[Address]) -> Self {
         let member = |client: &Address| Member {

@@ -7,6 +7,7 @@ mod failover;
 mod fanout;
 pub(crate) mod holders;
 mod idle;
+mod kills;
 pub(crate) mod kube;
 mod mass;
 mod million;
@@ -22,7 +23,12 @@ use std::time::Duration;
 
 use anyhow::bail;
 
-pub(crate) use self::{fanout::Fanout, million::Size, succession::Succession};
+pub(crate) use self::{
+    fanout::Fanout,
+    kills::{Kills, Victim},
+    million::Size,
+    succession::Succession,
+};
 use crate::{
     cluster::{Binaries, Cluster, Target},
     load::Plan,
@@ -76,6 +82,8 @@ pub(crate) enum Case {
     MostHolders { most: usize, lease: Duration },
     /// The time from an elected leader's resignation or crash until its successor leads.
     Succession(Succession),
+    /// The time from `kill -9` of a leader's process until its successor leads.
+    Kills(Kills),
     /// No load at all.
     Idle,
 }
@@ -105,6 +113,7 @@ impl Case {
             Self::Holders { count, .. } => holders::prepare(binaries, *count),
             Self::MostHolders { most, .. } => holders::prepare(binaries, holders::within_descriptors(*most)),
             Self::Succession(case) => case.prepare(binaries),
+            Self::Kills(_) => Kills::prepare(binaries),
             Self::Distance(round_trip) => Ok(Binaries { round_trip: *round_trip, ..binaries.clone() }),
             _ => Ok(binaries.clone()),
         }
@@ -187,6 +196,7 @@ impl Case {
             }
             Self::Distance(time) => format!("writes and reads at a round trip of {time:?}; latency is of 2 writers"),
             Self::Succession(case) => case.what(target),
+            Self::Kills(case) => case.what(target),
             Self::Holders { count, lease } => {
                 format!("kill -9 of the raft leader under {count} connected holders with leases of {lease:?}")
             }
@@ -259,6 +269,7 @@ impl Case {
             Self::Holders { count, lease } => holders::run(what, cluster, count, lease).await,
             Self::MostHolders { most, lease } => holders::most(what, cluster, most, lease).await,
             Self::Succession(case) => case.run(what, cluster).await,
+            Self::Kills(case) => case.run(what, cluster).await,
             Self::Idle => idle::run(what, cluster, plan).await,
             Self::Reads { leases } => reads::run(what, cluster, leases, plan).await,
         }

@@ -43,7 +43,13 @@ impl Fixture {
     }
 
     fn failures(&self, name: &str) -> u32 {
-        self.table.view_of(&key(name)).unwrap().work().results.as_ref().map_or(0, |results| results.failures)
+        self.table
+            .view_of(&key(name))
+            .expect("the lease exists")
+            .work()
+            .results
+            .as_ref()
+            .map_or(0, |results| results.failures)
     }
 
     fn holders_of_shards(&self, count: u32) -> Vec<Option<String>> {
