@@ -39,8 +39,12 @@
 //! - A client that asks with a share, a priority or a drain time records its [`Terms`] first. A sublease is written
 //!   `namespace/name:number`. Beliefs and changes use that name, and calls may use either name. Workers and runners
 //!   record their terms too, so a runner needs another holder name for each due time.
+//! - A guarded process records [`HistoryEvent::Registered`] before it sends a request, and a guarded worker records
+//!   [`HistoryEvent::Offered`] for each shard. [`HistoryEvent::Died`] ends the beliefs of the process. Each item of an
+//!   Abandon call is an operation of its own.
 
 mod calls;
+mod deaths;
 mod jsonl;
 mod record;
 mod recorder;
@@ -48,6 +52,7 @@ mod sharing;
 mod work;
 
 pub use calls::{Call, HoldChange, Invoke, LeaseState, LeaseView, Outcome, ReleaseOutcome, Return};
+pub use deaths::RequestName;
 pub use jsonl::{ReadError, json_line};
 pub use record::{
     Belief, Bounds, Change, ChangeKind, Committed, EndReason, FencedWrite, HistoryEvent, Meta, Record, Replica,

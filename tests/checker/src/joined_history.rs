@@ -1,12 +1,14 @@
 //! A history with its records joined: operations with their answers, watches with their messages, and holds with
 //! everything that is known of them. This module judges nothing.
 
+mod deaths;
 mod holds;
 mod sharing;
 mod witness;
 
 use std::collections::{BTreeMap, HashMap};
 
+pub use deaths::{Deaths, Request};
 pub use holds::Hold;
 pub use sharing::{SetCall, Sharing};
 pub use witness::Witness;
@@ -14,7 +16,7 @@ pub use witness::Witness;
 use crate::{
     history::{
         Belief, Call, Change, EndReason, FencedWrite, History, HistoryEvent, Invoke, LeaseView, Meta, Outcome, Replica,
-        WatchEnd, WatchOpen,
+        RequestName, WatchEnd, WatchOpen,
     },
     text,
 };
@@ -114,6 +116,8 @@ pub struct JoinedHistory<'h> {
     pub witness: Witness<'h>,
     /// The terms of requests, the queues, and the calls for several leases.
     pub sharing: Sharing<'h>,
+    /// The guarded requests, and the deaths of their processes.
+    pub deaths: Deaths<'h>,
     /// Every hold of which anything is known, by lease and token.
     pub holds: HashMap<&'h str, BTreeMap<u64, Hold<'h>>>,
 }
@@ -126,6 +130,7 @@ impl Op<'_> {
             Call::Acquire { lease, .. }
             | Call::Renew { lease, .. }
             | Call::Release { lease, .. }
+            | Call::Abandon(RequestName { lease, .. })
             | Call::Revoke { lease, .. }
             | Call::Yield { lease, .. }
             | Call::Complete { lease, .. }
@@ -193,6 +198,7 @@ impl<'h> JoinedHistory<'h> {
             end: history.records.last().map_or(0, |record| record.at),
             witness: Witness::of(history),
             sharing: Sharing::of(history),
+            deaths: Deaths::default(),
             holds: HashMap::new(),
         };
         let (mut ops, mut watches, mut beliefs, mut faults) =
@@ -223,10 +229,9 @@ impl<'h> JoinedHistory<'h> {
                     });
                     joined.beliefs[place].deadline = belief.deadline;
                 }
-                HistoryEvent::Doubt { belief } => {
-                    if let Some(interval) = beliefs.get(belief).and_then(|place| joined.beliefs.get_mut(*place)) {
-                        interval.to = interval.to.min(at);
-                    }
+                HistoryEvent::Doubt { belief } => joined.end_belief(beliefs.get(belief), at),
+                HistoryEvent::Died { beliefs: ended, .. } => {
+                    ended.iter().for_each(|belief| joined.end_belief(beliefs.get(belief), at));
                 }
                 HistoryEvent::WatchOpen(open) => {
                     watches.insert(open.watch, joined.watches.len());
@@ -262,6 +267,8 @@ impl<'h> JoinedHistory<'h> {
                 | HistoryEvent::RaftLeader { .. }
                 | HistoryEvent::Committed(_)
                 | HistoryEvent::Witness(_)
+                | HistoryEvent::Registered { .. }
+                | HistoryEvent::Offered { .. }
                 | HistoryEvent::Terms { .. }
                 | HistoryEvent::Successor { .. }
                 | HistoryEvent::Yielding { .. }
@@ -280,8 +287,21 @@ impl<'h> JoinedHistory<'h> {
                 interval.to = if interval.deadline == u64::MAX { joined.end } else { interval.deadline };
             }
         }
+        joined.deaths = Deaths::of(history, &joined.ops);
         joined.holds = holds::of(&joined);
         joined
+    }
+
+    fn end_belief(&mut self, place: Option<&usize>, at: u64) {
+        if let Some(interval) = place.and_then(|place| self.beliefs.get_mut(*place)) {
+            interval.to = interval.to.min(at);
+        }
+    }
+
+    /// Tells whether an Abandon that names the request of this hold had been sent by a time.
+    #[must_use]
+    pub fn was_abandoned(&self, lease: &str, token: u64, by: u64) -> bool {
+        self.holds.get(lease).and_then(|holds| holds.get(&token)).is_some_and(|hold| hold.was_abandoned(by))
     }
 
     /// Returns the faults that touch `[from, to]`.

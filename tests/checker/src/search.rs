@@ -2,8 +2,9 @@
 //! configurations that were already tried.
 //!
 //! The model knows the present token of the lease, and no revisions. Expiry is no operation: the search lets a hold
-//! expire whenever an answer needs it, but not before the deadline that its holder was promised. An operation with an
-//! unknown outcome may take effect at any time after its send, or not at all.
+//! expire whenever an answer needs it, but not before the deadline that its holder was promised, or the send of an
+//! Abandon for its request. An operation with an unknown outcome may take effect at any time after its send, or not at
+//! all.
 
 use std::collections::{HashMap, HashSet};
 
@@ -115,7 +116,8 @@ impl<'a, 'h> Problem<'a, 'h> {
         let mut earliest_ends = HashMap::new();
         if let Some(holds) = history.holds.get(lease).filter(|_| history.meta.clocks_within_promise) {
             for (token, hold) in holds {
-                earliest_ends.insert(*token, hold.earliest_end(history.meta.early_ppm, history.meta.early_ms));
+                let deadline = hold.earliest_end(history.meta.early_ppm, history.meta.early_ms);
+                earliest_ends.insert(*token, hold.abandoned.map_or(deadline, |sent| sent.min(deadline)));
             }
         }
         let requests = ops.iter().filter_map(|op| match (&op.invoke.call, op.outcome) {

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::EndReason;
+use super::{EndReason, RequestName};
 
 /// An operation, recorded before its first send.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -66,6 +66,8 @@ pub enum Call {
         #[serde(default, skip_serializing_if = "String::is_empty")]
         request_id: String,
     },
+    /// Ends a request of a process that has died: one item of an Abandon call. [`Outcome::Released`] answers it.
+    Abandon(RequestName),
     /// Ends a hold without the consent of its holder. [`Outcome::Released`] answers it.
     Revoke {
         /// The lease.

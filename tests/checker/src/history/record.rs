@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    GroupSeen, JobSeen,
+    GroupSeen, JobSeen, RequestName,
     calls::{Invoke, Return},
     sharing::{Queue, Terms},
 };
@@ -47,6 +47,27 @@ pub enum HistoryEvent {
     Doubt {
         /// The belief that ends.
         belief: u64,
+    },
+    /// A process is about to send a request, which its guard may abandon after the process has died.
+    Registered {
+        /// The name of the process, unique in the history.
+        process: String,
+        /// The request.
+        request: RequestName,
+    },
+    /// A worker has received a shard on the stream of its request.
+    Offered {
+        /// The request of the worker.
+        request: RequestName,
+        /// The token of the shard.
+        token: u64,
+    },
+    /// A process has stopped at once, without releasing anything.
+    Died {
+        /// The name of the process.
+        process: String,
+        /// The beliefs that the process still had. They end now.
+        beliefs: Vec<u64>,
     },
     /// A client opened a watch.
     WatchOpen(WatchOpen),

@@ -28,9 +28,24 @@ pub struct Hold<'h> {
     pub reason: Option<EndReason>,
     /// The first send of a call that may end the hold: a release, a reclaim by the same holder, or a delete by force.
     pub end_requested: Option<u64>,
+    /// The first send of an Abandon that names the request of the hold.
+    pub abandoned: Option<u64>,
+    /// True if a client has acted as its holder.
+    pub was_believed: bool,
 }
 
 impl Hold<'_> {
+    /// Tells whether an Abandon had been sent by a time that explains an early end. It explains only an expiry.
+    #[must_use]
+    pub fn was_abandoned(&self, by: u64) -> bool {
+        self.abandoned.is_some_and(|sent| sent <= by) && self.reason.is_none_or(|reason| reason == EndReason::Expired)
+    }
+
+    /// Tells whether a client has acted on the hold or tried to renew it.
+    pub(super) fn was_used(&self) -> bool {
+        self.was_believed || !self.promises.is_empty() || !self.unknown_renewals.is_empty()
+    }
+
     fn granted_by(&mut self, at: u64) {
         self.granted_before = Some(self.granted_before.map_or(at, |before| before.min(at)));
     }
@@ -107,7 +122,22 @@ pub(super) fn of<'h>(joined: &JoinedHistory<'h>) -> Holds<'h> {
             later = [later, hold.granted_before].into_iter().flatten().min();
         }
     }
+    learn_from_deaths(&mut holds, joined);
     holds
+}
+
+fn learn_from_deaths<'h>(holds: &mut Holds<'h>, joined: &JoinedHistory<'h>) {
+    for belief in joined.beliefs.iter().map(|interval| interval.belief) {
+        if let Some(hold) = holds.get_mut(belief.lease.as_str()).and_then(|of_lease| of_lease.get_mut(&belief.token)) {
+            hold.was_believed = true;
+        }
+    }
+    for (lease, of_lease) in holds {
+        for (token, hold) in of_lease {
+            let is_worker = joined.sharing.is_worker(lease, hold.holder);
+            hold.abandoned = joined.deaths.abandoned_at(lease, *token, hold, is_worker);
+        }
+    }
 }
 
 fn learn_from_change<'h>(holds: &mut Holds<'h>, at: u64, change: &'h Change) {

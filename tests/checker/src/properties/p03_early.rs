@@ -8,6 +8,9 @@
 //! end proves nothing.
 //!
 //! A grant from the queue with `valid_for` is such a promise too, although it is not claimed yet.
+//!
+//! An Abandon asks for the expiry of the holds that were granted to the request that it names, and of no others. P23
+//! checks that their process had died.
 
 use crate::{
     findings::{Findings, Property},
@@ -35,7 +38,7 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
                 continue;
             }
             let requested = hold.end_requested.is_some_and(|requested| requested <= ended) && !ran_out(hold.reason);
-            findings.check(requested || ended >= deadline, ended, lease, || {
+            findings.check(requested || hold.was_abandoned(ended) || ended >= deadline, ended, lease, || {
                 format!(
                     "The {} was over by {} (reason: {}). That is {} before {}, the deadline that its last acknowledged grant or renewal promised.",
                     text::hold(lease, hold.holder, *token),
@@ -60,7 +63,8 @@ fn believed_deadlines(history: &JoinedHistory<'_>, findings: &mut Findings) {
         let (lease, token) = (interval.belief.lease.as_str(), interval.belief.token);
         let Some(hold) = history.holds.get(lease).and_then(|holds| holds.get(&token)) else { continue };
         let Some(ended) = hold.ended_before.filter(|_| ran_out(hold.reason)) else { continue };
-        findings.check(ended >= interval.deadline, ended, lease, || {
+        let has_died = hold.was_abandoned(ended) && interval.to <= ended;
+        findings.check(has_died || ended >= interval.deadline, ended, lease, || {
             format!(
                 "The {} had expired by {}, but its holder counted on it until {}.",
                 text::hold(lease, &interval.belief.holder, token),

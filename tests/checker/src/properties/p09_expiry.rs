@@ -2,7 +2,7 @@
 //!
 //! Every replica decides an expiry from the log alone, so the log must justify it: the entry's clock has passed the
 //! deadline, counted from the latest renewal before it. This is P3 without any tolerance for clocks, seen from inside.
-//! A reclaim inherits the deadline of the hold that it ends.
+//! A reclaim inherits the deadline of the hold that it ends. Only an abandoned request may lose its hold earlier.
 //!
 //! A former raft leader whose entries still take effect would break it, and so would a new one that starts its clock
 //! behind the log, or that proposes an expiry from a list that it made before a renewal.
@@ -46,7 +46,8 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
         if let (true, Some(now), Some(hold)) = (expired, committed.clock_ms, lease.hold())
             && let Some(deadline) = hold.deadline_ms
         {
-            findings.check(now > deadline, *at, &change.lease, || {
+            let was_abandoned = history.was_abandoned(&change.lease, hold.token, *at);
+            findings.check(now > deadline || was_abandoned, *at, &change.lease, || {
                 format!(
                     "The {} expired when the lease clock showed {now} ms, but its deadline was {deadline} ms. The end was committed by {}.",
                     text::hold(&change.lease, &hold.holder, hold.token),

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use crate::{
     findings::{Findings, Property},
-    history::{Call, ChangeKind, Committed, EndReason, Place},
+    history::{Call, Change, ChangeKind, Committed, EndReason, Place},
     holders::{self, Holders, Step},
     joined_history::{JoinedHistory, sublease_number},
     text,
@@ -39,7 +39,7 @@ struct Group<'h> {
     holders: Holders<'h>,
     /// The lease clock of the newest join.
     joined_ms: u64,
-    /// The end of the trial of each shard that its worker has released unasked; `None` until its next grant.
+    /// The end of the trial of each shard that was released unasked or abandoned; `None` until its next grant.
     trials: BTreeMap<u32, Option<u64>>,
     /// The number of times that each shard has expired or was released unasked.
     strikes: BTreeMap<u32, u32>,
@@ -47,7 +47,7 @@ struct Group<'h> {
 
 impl Group<'_> {
     /// Tells whether a shard may wait or be on trial during an entry, or a worker may have lost its share.
-    fn is_healing(&mut self, step: &Step<'_, '_>) -> bool {
+    fn is_healing(&mut self, history: &JoinedHistory<'_>, step: &Step<'_, '_>) -> bool {
         for change in step.changes.iter().map(|committed| &committed.change) {
             let Some(number) = sublease_number(&change.lease) else { continue };
             let is_unasked = change.reason == Some(EndReason::Released)
@@ -55,7 +55,7 @@ impl Group<'_> {
                 && step.before.iter().any(|place| place.holder == change.previous_holder);
             *self.strikes.entry(number).or_default() +=
                 u32::from(is_unasked || change.reason == Some(EndReason::Expired));
-            if is_unasked {
+            if is_unasked || ends_abandoned_hold(history, change, step.at) {
                 self.trials.insert(number, None);
             } else if change.kind == ChangeKind::Acquired {
                 self.trials.entry(number).and_modify(|end| *end = end.or(Some(step.queue.clock_ms + TRIAL_MS)));
@@ -65,6 +65,11 @@ impl Group<'_> {
         self.trials.retain(|_, end| end.is_none_or(|end| step.queue.clock_ms < end));
         is_healing
     }
+}
+
+/// Tells whether a change ends the hold of a worker that has died, which counts as a failure of the shard.
+fn ends_abandoned_hold(history: &JoinedHistory<'_>, change: &Change, at: u64) -> bool {
+    change.kind == ChangeKind::Expired && history.was_abandoned(&change.lease, change.token, at)
 }
 
 /// The shards that count for each attached worker. One that yields counts for nobody.
@@ -118,7 +123,7 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
         let mut places = step.before.iter().chain(&step.queue.waiters);
         let Some(shards) = places.find_map(|place| history.sharing.terms(lease, &place.holder).shards) else { return };
         has_one_place_each(findings, step);
-        if group.is_healing(step) {
+        if group.is_healing(history, step) {
             return group.holders.clone_from(step.holders);
         }
         // Without waiters before the entry, changes may have been made that no step has shown.

@@ -300,7 +300,7 @@ fn marks(out: &mut String, joined: &JoinedHistory<'_>, window: &Window, lease: &
             (Call::Acquire { .. }, _) => ("a", true),
             (Call::Renew { .. }, Some(Outcome::Lost { .. })) => ("L", true),
             (Call::Renew { .. }, _) => ("", true),
-            (Call::Release { .. } | Call::Revoke { .. }, _) => ("R", true),
+            (Call::Release { .. } | Call::Abandon(_) | Call::Revoke { .. }, _) => ("R", true),
             _ => ("", true),
         };
         let ink = if fine { "#3b4656" } else { "#b3261e" };
