@@ -63,7 +63,7 @@ runbook     | wait    | strip                            | the commands of the r
 install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
 simulation  | compute |                                  | whole clusters in simulated time: 10 seeds of each mode, from the commit
 safety-bugs | compute |                                  | the mistakes on purpose that break G1 to G6 are found
-campaign    | compute |                                  | 10 more seeds of each mode, and 50 fixed ones that reach every situation
+campaign    | compute |                                  | 10 more seeds of each mode, and fixed ones that reach every situation
 bugs        | compute |                                  | every mistake on purpose is found
 model       | compute |                                  | every state of the protocol, within bounds
 fuzz        | compute |                                  | every corpus of the fuzzer, and mutations of it
@@ -384,7 +384,9 @@ simulate() { timeout 3000 tests/run tenure-sim --jobs "$(nproc)" "$@"; }
 # simulate_each_mode OFFSET runs 10 of the 20 seeds that belong to this commit.
 simulate_each_mode() {
     local mode first=$((TENURE_TEST_SEED * 20 + $1))
-    for mode in safety liveness patterns procedures; do simulate --mode "$mode" --seeds "$first..$((first + 10))"; done
+    for mode in safety liveness patterns procedures deaths; do
+        simulate --mode "$mode" --seeds "$first..$((first + 10))"
+    done
 }
 
 step_simulation() {
@@ -395,6 +397,7 @@ step_simulation() {
 step_campaign() {
     simulate_each_mode 10
     simulate --seeds 2000..2050
+    simulate --mode deaths --seeds 2000..2050
 }
 
 find_bugs() { simulate --bugs --known tests/sim/bugs.txt "$@"; }

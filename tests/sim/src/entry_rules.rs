@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use tenure_checker::joined_history::parent;
 use tenure_lease::{
-    Applied, EndReason, LeaseKey, LeaseTable, LeaseTime, NoticeKind, Outcome, RenewResult, Scope, Selector, WaiterId,
+    Applied, EndReason, Event, LeaseKey, LeaseTable, LeaseTime, NoticeKind, Outcome, RenewResult, Scope, Selector,
+    WaiterId, engine::PROCESS_DIED,
 };
 
 /// The longest distance between the time stamp of an entry and the lease clock before it. See the server's lease clock.
@@ -39,7 +40,7 @@ impl Before {
         if to < from || to.since(from) > AHEAD_MS {
             wrong.push(("clock", format!("the lease clock went from {} to {} in one entry", from.0, to.0)));
         }
-        renewals_come_first(applied, &mut wrong);
+        renewals_come_first(table, applied, &mut wrong);
         let queues = queues(table);
         self.grants_are_fair(&queues, applied, has_terms, &mut wrong);
         *self = Self { clock: to, queues };
@@ -87,12 +88,22 @@ fn queues(table: &LeaseTable) -> BTreeMap<LeaseKey, Vec<(WaiterId, bool)>> {
     keys.map(|key| (key.clone(), table.queue(&key))).collect()
 }
 
-/// Checks that no hold expires in the entry that renews it. The renewal of another principal is lost for another reason,
-/// and prevents nothing.
-fn renewals_come_first(applied: &Applied, wrong: &mut Vec<(&'static str, String)>) {
+/// Tells whether an event of the newest entry ends a hold by an Abandon. The checker judges whether one was sent.
+pub(crate) fn is_death(table: &LeaseTable, event: &Event) -> bool {
+    event.ended.as_ref().is_some_and(|hold| {
+        let key = LeaseKey::trusted(event.lease.namespace.clone(), event.lease.name.clone());
+        table.hold_note(&key, hold.token).result.is_some_and(|result| &*result.message == PROCESS_DIED)
+    })
+}
+
+/// Checks that no hold runs out in the entry that renews it. The renewal of another principal is lost for another
+/// reason, and prevents nothing. An Abandon may come before the last renewal of its dead process.
+fn renewals_come_first(table: &LeaseTable, applied: &Applied, wrong: &mut Vec<(&'static str, String)>) {
     let ran_out = |token: u64| {
-        let ended = applied.events.iter().filter_map(|event| event.ended.as_ref());
-        ended.into_iter().any(|hold| hold.token == token && hold.end_reason == Some(EndReason::Expired))
+        let events = applied.events.iter().filter(|event| !is_death(table, event));
+        events
+            .filter_map(|event| event.ended.as_ref())
+            .any(|hold| hold.token == token && hold.end_reason == Some(EndReason::Expired))
     };
     for result in applied
         .outcomes

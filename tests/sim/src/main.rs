@@ -5,6 +5,7 @@
 mod bugs;
 mod campaign;
 mod clock;
+mod deaths;
 mod direct_calls;
 mod disk;
 mod distant_replicas;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::{liveness, procedures, run, run_state::COVERED, world::Report};
+use crate::{deaths, liveness, plan::Plan, procedures, run, run_state::COVERED, world::Report};
 
 /// The way in which a seed becomes a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -15,6 +15,8 @@ pub(crate) enum Mode {
     Patterns,
     /// An operator performs the procedures of the manual during faults.
     Procedures,
+    /// As safety, but guarded processes die, and a guard abandons their requests.
+    Deaths,
 }
 
 impl Mode {
@@ -25,6 +27,7 @@ impl Mode {
             Self::Liveness => "liveness",
             Self::Patterns => "patterns",
             Self::Procedures => "procedures",
+            Self::Deaths => "deaths",
         }
     }
 
@@ -34,6 +37,7 @@ impl Mode {
             Self::Safety => &COVERED,
             Self::Liveness | Self::Patterns => &[],
             Self::Procedures => &procedures::SITUATIONS,
+            Self::Deaths => &deaths::SITUATIONS,
         }
     }
 
@@ -45,10 +49,11 @@ impl Mode {
         mad_turmoil::rand::set_rng(rand_010::SeedableRng::seed_from_u64(seed));
         let _clocks = mad_turmoil::time::SimClocksGuard::init();
         match self {
-            Self::Safety => run::run(seed, trace),
+            Self::Safety => run::run(Plan::of(seed), trace),
             Self::Liveness => liveness::run(liveness::Scenario::of(seed), trace),
             Self::Patterns => liveness::run(liveness::Scenario::pattern(seed), trace),
             Self::Procedures => procedures::run(seed, trace),
+            Self::Deaths => deaths::run(seed, trace),
         }
     }
 }

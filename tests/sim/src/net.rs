@@ -17,9 +17,11 @@ use turmoil::net::TcpStream;
 
 use crate::{
     clock::now,
+    deaths,
     kernel::{self, Accepted, Kernel},
     late_answers::{HeldBack, Lateness},
     links::{ANY_PEER, Link, Links, SLOW_BYTES},
+    plan::Work,
     run_state::RunState,
     trace::Trace,
 };
@@ -79,12 +81,14 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Traced<S> {
     }
 }
 
-/// Accepts connections on a port. If it `authenticates`, the other side is the user with the name of its machine.
+/// Accepts connections on a port. If it `authenticates`, the other side is the user with the name of its machine,
+/// except in the deaths mode.
 async fn incoming(node: &str, port: u16, authenticates: bool, run: &RunState) -> io::Result<Incoming> {
     let mut backlog = kernel::listen(port).await?;
     let node = node.to_owned();
     let trace = Arc::clone(&run.trace);
     let links = run.links.clone();
+    let principal = (run.plan.work == Work::Deaths).then_some(deaths::PRINCIPAL);
     Ok(Box::pin(futures::stream::poll_fn(move |cx| {
         let Some(Accepted { socket, peer, machine }) = ready!(backlog.poll_recv(cx)) else { return Poll::Ready(None) };
         let label = format!("{node}:{port}>{peer}");
@@ -92,7 +96,7 @@ async fn incoming(node: &str, port: u16, authenticates: bool, run: &RunState) ->
             if matches!(port, CLIENT_PORT | HTTP_PORT) { Link::default() } else { links.between(ANY_PEER, &node) };
         let io = Traced::new(socket, label, Arc::clone(&trace), Lateness::default(), link);
         Poll::Ready(Some(Ok(match machine.filter(|_| authenticates) {
-            Some(machine) => Conn::authenticated(io, peer.to_string(), &machine),
+            Some(machine) => Conn::authenticated(io, peer.to_string(), principal.unwrap_or(&machine)),
             None => Conn::new(io, peer.to_string()),
         })))
     })))

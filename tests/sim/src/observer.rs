@@ -21,10 +21,11 @@ use tenure_server::{ApplyObserver, disk::LogPosition};
 
 use crate::{
     clock::{now, true_unix_ms},
+    deaths,
     direct_calls::EDIT,
     disk::SimDisk,
     durability::{Durability, INSTALL},
-    entry_rules::Before,
+    entry_rules::{self, Before},
     from_table, front_end, panics,
     queues::Queues,
     run_state::RunState,
@@ -223,6 +224,9 @@ impl CommittedLog {
                 Some(EndReason::Unclaimed) => self.run.covered("grant unclaimed"),
                 _ => {}
             }
+        }
+        if entry_rules::is_death(table, event) {
+            deaths::count_end(&self.run, event);
         }
         if event.kind == EventKind::Acquired {
             if event.ended.is_some() || lease.unclaimed {

@@ -27,6 +27,8 @@ pub(crate) enum Work {
     Shards,
     /// Users only hold whole leases, which costs little in long runs.
     Holds,
+    /// Guarded processes ask for every kind of lease, and die.
+    Deaths,
 }
 
 impl Work {
@@ -128,7 +130,7 @@ impl Plan {
 
     /// Tells whether requests have terms, so that the checker judges the order of the queues.
     pub(crate) fn has_terms(&self) -> bool {
-        matches!(self.work, Work::Terms | Work::Shards)
+        matches!(self.work, Work::Terms | Work::Shards | Work::Deaths)
     }
 
     /// Returns the number of shards in the group. The smallest is below the number of workers.

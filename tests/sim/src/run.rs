@@ -4,19 +4,20 @@ use std::{path::Path, rc::Rc};
 
 use crate::{
     intruder, operator,
-    plan::Plan,
+    plan::{Plan, Work},
     world::{Report, World},
 };
 
-/// Runs a seed.
+/// Runs a plan.
 ///
 /// # Errors
 /// The trace cannot be written, or a simulated program ended that must not end.
-pub(crate) fn run(seed: u64, trace: Option<&Path>) -> anyhow::Result<Report> {
-    let mut world = World::new(Plan::of(seed), trace)?;
+pub(crate) fn run(plan: Plan, trace: Option<&Path>) -> anyhow::Result<Report> {
+    let mut world = World::new(plan, trace)?;
     let operating = operator::operate(world.user("operator"), Rc::clone(&world.spare));
     world.sim.client("operator", operating);
-    if world.run.plan.authenticated {
+    // In the deaths mode all machines are one user, so nobody is an intruder.
+    if world.run.plan.authenticated && world.run.plan.work != Work::Deaths {
         let intruding = intruder::intrude(world.user("intruder"));
         world.sim.client("intruder", intruding);
     }

@@ -1,7 +1,7 @@
 //! The state that all parts of a run share: the record of what happened, and the violations so far.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -9,11 +9,14 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_checker::{Recorder, history::HistoryEvent};
+use tenure_checker::{
+    Recorder,
+    history::{Belief, HistoryEvent},
+};
 
 use tenure_users::from_wire;
 
-use crate::{clock::now, links::Links, plan::Plan, trace::Trace};
+use crate::{clock::now, deaths::Processes, links::Links, plan::Plan, trace::Trace};
 
 /// The shared state of a run.
 #[derive(Debug)]
@@ -22,6 +25,7 @@ pub(crate) struct RunState {
     pub(crate) trace: Arc<Trace>,
     pub(crate) recorder: Recorder,
     pub(crate) links: Links,
+    pub(crate) processes: Mutex<Processes>,
     /// Tells clients to finish what they do, and to stop.
     pub(crate) winding_down: AtomicBool,
     /// The violations that the simulation itself found.
@@ -29,7 +33,7 @@ pub(crate) struct RunState {
     /// The number of times that each thing in [`COVERED`] happened.
     coverage: Mutex<BTreeMap<&'static str, u64>>,
     /// The beliefs of the processes of each machine that have not ended.
-    beliefs: Mutex<BTreeMap<String, BTreeSet<u64>>>,
+    beliefs: Mutex<BTreeMap<String, BTreeMap<u64, Belief>>>,
 }
 
 /// A violation that the simulation itself found.
@@ -102,6 +106,7 @@ impl RunState {
             trace,
             recorder: Recorder::default(),
             links: Links::default(),
+            processes: Mutex::default(),
             winding_down: AtomicBool::new(false),
             violations: Mutex::default(),
             coverage: Mutex::default(),
@@ -159,22 +164,29 @@ impl RunState {
     }
 
     /// Notes that a process of a machine begins to act as a holder.
-    pub(crate) fn believes(&self, machine: &str, belief: u64) {
-        self.beliefs.lock().entry(machine.to_owned()).or_default().insert(belief);
+    pub(crate) fn believes(&self, machine: &str, belief: &Belief) {
+        self.beliefs.lock().entry(machine.to_owned()).or_default().insert(belief.belief, belief.clone());
+    }
+
+    /// Returns the beliefs that have not ended.
+    pub(crate) fn living_beliefs(&self) -> Vec<Belief> {
+        self.beliefs.lock().values().flat_map(BTreeMap::values).cloned().collect()
     }
 
     /// Records the end of a belief, unless the machine died before.
     pub(crate) fn doubts(&self, machine: &str, belief: u64, at: u64) {
-        if self.beliefs.lock().get_mut(machine).is_some_and(|beliefs| beliefs.remove(&belief)) {
+        if self.beliefs.lock().get_mut(machine).is_some_and(|beliefs| beliefs.remove(&belief).is_some()) {
             self.record_at(at, HistoryEvent::Doubt { belief });
         }
     }
 
     /// Ends all beliefs of a machine whose processes are gone.
     pub(crate) fn machine_died(&self, machine: &str, at: u64) {
-        let beliefs = self.beliefs.lock().remove(machine).unwrap_or_default();
-        for belief in beliefs {
-            self.record_at(at, HistoryEvent::Doubt { belief });
+        let beliefs = self.beliefs.lock().remove(machine).unwrap_or_default().into_keys();
+        let guarded = self.processes.lock().bury(machine);
+        match guarded {
+            Some(process) => self.record_at(at, HistoryEvent::Died { process, beliefs: beliefs.collect() }),
+            None => beliefs.for_each(|belief| self.record_at(at, HistoryEvent::Doubt { belief })),
         }
     }
 

@@ -14,7 +14,7 @@ use tokio::{
 
 use crate::{
     clock::{MachineClock, now},
-    direct_calls, front_end,
+    deaths, direct_calls, front_end,
     late_answers::Lateness,
     net::{self, CLIENT_PORT, Dialer},
     plan::{Plan, Work},
@@ -54,8 +54,10 @@ impl Environment for SimulatedMachine {
     }
 
     fn record_at(&self, at: u64, event: HistoryEvent) {
-        if let HistoryEvent::Believe(belief) = &event {
-            self.run.believes(&self.name, belief.belief);
+        match &event {
+            HistoryEvent::Believe(belief) => self.run.believes(&self.name, belief),
+            HistoryEvent::Registered { request, .. } => self.run.processes.lock().register(&self.name, request.clone()),
+            _ => {}
         }
         self.run.record_at(at, event);
     }
@@ -174,6 +176,7 @@ impl UserMachine {
             Work::Plain => plain_tasks(&user, self.name(), plan),
             Work::Terms => tasks_with_terms(&user, self.name()),
             Work::Shards => tasks_with_shards(&user, self.name(), plan.shards()),
+            Work::Deaths => deaths::tasks(&user, self.name(), &self.machine.run),
             Work::Holds => vec![spawn_local(user("hold").hold()), spawn_local(user("more").hold())],
         };
         for task in tasks {

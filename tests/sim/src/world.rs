@@ -126,6 +126,7 @@ impl World {
     pub(crate) fn disturb(&mut self) -> Result<(), Stop> {
         while self.sim.elapsed() < self.run.plan.busy {
             self.tick()?;
+            self.restart_dying_processes();
             if self.run.plan.faults {
                 let now = self.now();
                 self.faults.step(&mut self.sim, self.trap.wants_quiet(now));
@@ -137,6 +138,17 @@ impl World {
         self.trap.disarm(&mut self.sim, now);
         self.faults.heal_all(&mut self.sim);
         Ok(())
+    }
+
+    /// Kills the guarded processes whose time has come, and starts the next process of each machine.
+    fn restart_dying_processes(&mut self) {
+        let now = self.now();
+        let machines = self.run.processes.lock().due(now);
+        for machine in &machines {
+            self.sim.crash(machine.as_str());
+            self.run.machine_died(machine, now);
+            self.sim.bounce(machine.as_str());
+        }
     }
 
     /// Lets a millisecond pass without a new fault. Returns whether all of turmoil's clients are done.

@@ -177,6 +177,13 @@ pub fn released(answer: &v1::ReleaseResponse) -> Outcome {
     Outcome::Released { did, lease: answer.lease.as_ref().map(state), revision: revision(answer.header.as_ref()) }
 }
 
+/// Returns what the answer to one item of an Abandon says. `answer` is the whole message.
+#[must_use]
+pub fn abandoned(answer: &v1::AbandonResponse, at: usize) -> Outcome {
+    let outcome = answer.outcomes.get(at).copied().unwrap_or_default();
+    released(&v1::ReleaseResponse { header: answer.header.clone(), outcome, lease: None })
+}
+
 /// Returns what a completion says that has failed with this error, or with none.
 #[must_use]
 pub fn completed(error: Option<&Error>) -> Outcome {

@@ -11,6 +11,9 @@ use crate::{Environment, User};
 /// The beginning of the note that a keeper records when it loses its lease.
 pub const LOST: &str = "lost ";
 
+/// The lease of the election.
+pub(crate) const ELECTION: &str = "election";
+
 /// The time between two looks at a hold.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(4);
 
@@ -53,7 +56,7 @@ impl<E: Environment> User<E> {
     pub async fn elect(mut self) {
         let election = self
             .client
-            .election("election")
+            .election(ELECTION)
             .namespace(&self.habits.namespace)
             .holder(self.name.clone())
             .duration(Duration::from_millis(1_500))

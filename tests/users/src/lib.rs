@@ -8,6 +8,7 @@
 //! witness of its own correctness.
 
 mod competing;
+mod dying;
 mod earlier_life;
 mod environment;
 pub mod from_wire;
@@ -22,7 +23,9 @@ mod user;
 mod watching;
 mod yielding;
 
+pub use dying::{Mortal, Stage, Wanted};
 pub use environment::Environment;
 pub use holding::LOST;
 pub use operations::{AcquireCall, MAY_STILL_ARRIVE};
+pub use terms::{GROUP, JOB};
 pub use user::{Habits, User};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tenure_checker::history::{Call, HistoryEvent, Invoke, Outcome, ReleaseOutcome, Return};
+use tenure_checker::history::{Call, HistoryEvent, Invoke, Outcome, ReleaseOutcome, RequestName, Return};
 use tenure_client::v1;
 
 use crate::{Environment, User, from_wire};
@@ -39,6 +39,12 @@ impl AcquireCall {
             wait_ms: self.wait.map(|wait| from_wire::milliseconds(Some(wait))),
             reclaim: false,
         }
+    }
+
+    /// Returns the name by which a guard knows the request.
+    pub(crate) fn request_name(&self) -> RequestName {
+        let lease = format!("{}/{}", self.namespace, self.name);
+        RequestName { lease, holder: self.holder.clone(), request_id: self.request_id.clone() }
     }
 
     /// Returns the call as a replica receives it.
@@ -84,6 +90,16 @@ impl<E: Environment> User<E> {
     }
 
     pub(crate) async fn send_acquire(&self, call: Call, request: v1::AcquireRequest) -> Outcome {
+        self.send_acquire_with(call, request, || {}).await
+    }
+
+    /// Sends an acquire, and calls `on_queued` whenever it is told a position.
+    pub(crate) async fn send_acquire_with(
+        &self,
+        call: Call,
+        request: v1::AcquireRequest,
+        on_queued: impl Fn(),
+    ) -> Outcome {
         let op = self.begin(None, call);
         let mut answers = self.client.raw().acquire(request);
         let outcome = loop {
@@ -95,6 +111,7 @@ impl<E: Environment> User<E> {
             match from_wire::acquired(&answer) {
                 from_wire::Acquired::Queued(position) => {
                     self.environment.record(HistoryEvent::Queued { op, position });
+                    on_queued();
                     // The SDK replaces a broken stream silently. The request may be skipped in between.
                     if self.environment.streams_may_break() {
                         self.environment.record(HistoryEvent::Detached { op });

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::{Environment, User, from_wire, holding::LOOK_EVERY, terms::JOB};
 
 /// The first due time, in seconds since 1970. It is long past on every wall clock, however wrong.
-const FIRST_DUE: u64 = 1_000_000;
+pub(crate) const FIRST_DUE: u64 = 1_000_000;
 
 impl<E: Environment> User<E> {
     /// Runs the job through the SDK until the run ends, at least once or at most once for each due time.
@@ -93,7 +93,7 @@ impl<E: Environment> User<E> {
     }
 
     /// Records a call that completes the run of a token.
-    async fn complete<T>(&self, token: u64, call: impl Future<Output = Result<T, Error>>) {
+    pub(crate) async fn complete<T>(&self, token: u64, call: impl Future<Output = Result<T, Error>>) {
         let op = self.begin(None, Call::Complete { lease: self.full_name(JOB), token });
         match self.end(op, from_wire::completed(call.await.err().as_ref())) {
             Outcome::Completed => self.environment.covered("run completed"),

@@ -18,9 +18,25 @@ pub(crate) const PRIMARY: &str = "primary";
 /// The leases of which users take several at once.
 pub(crate) const ACCOUNTS: [&str; 3] = ["account-a", "account-b", "account-c"];
 /// The lease whose shards workers divide.
-pub(crate) const GROUP: &str = "mail";
+pub const GROUP: &str = "mail";
 /// The lease of the job that has due times.
-pub(crate) const JOB: &str = "report";
+pub const JOB: &str = "report";
+
+impl AcquireCall {
+    /// Returns the call as a replica receives it, with these terms.
+    pub(crate) fn request_on(&self, terms: Terms) -> v1::AcquireRequest {
+        let time = |ms: Option<u64>| Duration::from_millis(ms?).try_into().ok();
+        v1::AcquireRequest {
+            share: terms.share.map(|Share { limit, weight }| v1::Share { limit, weight }),
+            priority: terms.priority,
+            preempt_after: time(terms.preempt_after_ms),
+            drain: time(terms.drain_ms),
+            shards: terms.shards.unwrap_or(0),
+            due_time: terms.due_ms.map(|ms| (UNIX_EPOCH + Duration::from_millis(ms)).into()),
+            ..self.request()
+        }
+    }
+}
 
 impl<E: Environment> User<E> {
     /// Picks one of several things.
@@ -74,17 +90,7 @@ impl<E: Environment> User<E> {
 
     /// Acquires a lease on the terms that were recorded for the holder.
     pub(crate) async fn acquire_on(&self, asked: &AcquireCall, terms: Terms, reclaims: bool) -> Outcome {
-        let time = |ms: Option<u64>| Duration::from_millis(ms?).try_into().ok();
-        let request = v1::AcquireRequest {
-            share: terms.share.map(|Share { limit, weight }| v1::Share { limit, weight }),
-            priority: terms.priority,
-            preempt_after: time(terms.preempt_after_ms),
-            drain: time(terms.drain_ms),
-            shards: terms.shards.unwrap_or(0),
-            due_time: terms.due_ms.map(|ms| (UNIX_EPOCH + Duration::from_millis(ms)).into()),
-            reclaim: reclaims,
-            ..asked.request()
-        };
+        let request = v1::AcquireRequest { reclaim: reclaims, ..asked.request_on(terms) };
         let mut call = asked.call();
         if let Call::Acquire { reclaim, .. } = &mut call {
             *reclaim = reclaims;
