@@ -44,6 +44,8 @@ pub(crate) enum FoundBy {
     Liveness(&'static str, u64),
     /// This rule in the procedures mode, within this number of seeds.
     Procedures(&'static str, u64),
+    /// This property of the checker in the deaths mode, within this number of seeds.
+    Deaths(&'static str, u64),
     /// A test of the lease table, which must fail. Some mistakes show rarely or never in a whole cluster.
     LeaseTest(&'static str),
 }
@@ -55,7 +57,7 @@ macro_rules! bugs {
     };
 }
 
-use FoundBy::{LeaseTest, Liveness, Procedures, Rules, Seeds};
+use FoundBy::{Deaths, LeaseTest, Liveness, Procedures, Rules, Seeds};
 use Work::{Plain, Shards, Terms};
 
 bugs! {
@@ -129,6 +131,8 @@ bugs! {
     "bug_hung_run_is_healthy" "G16" "a job is never overdue while a run holds it" Seeds(Shards, 20);
     "bug_failing_shard_stays" "G17" "a shard that has failed goes to its worker again at once" Seeds(Shards, 20);
     "bug_dead_group_forgotten" "G17" "a group is not missed when its last worker has died" LeaseTest("healing::group_is_missed_unless_its_last_worker_has_left");
+    "bug_abandon_by_holder_name" "G3" "an Abandon ends the shards of a living namesake" Deaths("P9", 20);
+    "bug_abandon_ends_restarted" "G3" "a late Abandon ends the hold of the restarted process" Deaths("P9", 20);
     "bug_heartbeats_without_quorum" "L3" "a raft leader without a majority keeps its last followers" Liveness(L3, 100);
     "bug_hung_leader_stays" "L3" "a raft leader whose disk hangs keeps its place" Liveness(L3, 100);
     "bug_follows_unreachable_leader" "L3" "a majority follows a raft leader that it cannot call" Liveness(L3, 100);
@@ -195,7 +199,7 @@ pub(crate) fn is_found(run: &RunState) -> bool {
     CHOSEN.get().is_some_and(|bug| match bug.found_by {
         Rules { rules, .. } => rules.iter().all(|rule| run.has_broken(rule)),
         Liveness(rule, _) | Procedures(rule, _) => run.has_broken(rule),
-        Seeds(..) | LeaseTest(_) => run.is_violated(),
+        Seeds(..) | Deaths(..) | LeaseTest(_) => run.is_violated(),
     })
 }
 

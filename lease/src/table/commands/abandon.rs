@@ -65,7 +65,12 @@ impl LeaseTable {
         request: RequestKey,
         context: &mut ApplyContext,
     ) -> ReleaseOutcome {
-        match self.held_by_request(&abandoned.key, request) {
+        // bug_abandon_ends_restarted: a late call ends the hold of the restarted process, which has the same name.
+        let by_name = || {
+            let slot = self.slot(&abandoned.key).filter(|_| crate::bug!("bug_abandon_ends_restarted"));
+            slot.filter(|slot| self.is_held_by(*slot, &abandoned.holder, context))
+        };
+        match self.held_by_request(&abandoned.key, request).or_else(by_name) {
             Some(slot) => self.expire_for_death(slot, context),
             None => self.bar_request(&abandoned.key, request),
         }
