@@ -6,9 +6,11 @@
 //!
 //! Time has no unit: a lease lasts [`DURATION`] steps, and a clock may be one step ahead of true time.
 //!
-//! That is [`Protocol`]. Four more models build on it: [`Sharing`] explores subleases, priorities and yields,
-//! [`Several`] calls that take several leases, [`Shards`] a group of workers, and [`Runs`] due times.
+//! That is [`Protocol`]. Five more models build on it: [`Sharing`] explores subleases, priorities and yields,
+//! [`Several`] calls that take several leases, [`Shards`] a group of workers, [`Runs`] due times, and [`Deaths`]
+//! processes that die and are abandoned.
 
+mod deaths;
 mod holder;
 mod messages;
 mod replicated;
@@ -21,6 +23,7 @@ mod stored;
 mod unseen;
 pub mod work;
 
+pub use deaths::{Deaths, DeathsAction, DeathsState};
 pub use holder::{DURATION, Holder};
 pub use runs::{Runs, RunsAction, RunsState};
 pub use several::{Several, SeveralAction, SeveralBug, SeveralState};

@@ -4,7 +4,7 @@
 use std::{fmt::Debug, hash::Hash, process::ExitCode};
 
 use stateright::{Checker as _, DiscoveryClassification::Counterexample, HasDiscoveries, Model, report::WriteReporter};
-use tenure_model::{Bounds, Bug, Protocol, Runs, Several, SeveralBug, Shards, Sharing};
+use tenure_model::{Bounds, Bug, Deaths, Protocol, Runs, Several, SeveralBug, Shards, Sharing};
 
 #[derive(Default)]
 struct Tally {
@@ -75,6 +75,10 @@ fn main() -> ExitCode {
         tally.explore(model);
     }
     tally.explore(Runs::WIDE);
+    for model in [Deaths::RESTART, Deaths::NAMESAKES] {
+        tally.explore(model);
+        tally.notice("AbandonsDisconnected", Deaths { abandons_disconnected: true, ..model });
+    }
     for bug in Bug::ALL {
         tally.notice(bug, Protocol { bounds: Bounds::CLOCKS, bug: Some(bug) });
     }

@@ -1,7 +1,7 @@
 //! Explores the protocol within bounds that take seconds. `cargo run --release -p tenure-model` has wider bounds.
 
 use stateright::{Checker as _, DiscoveryClassification::Counterexample, HasDiscoveries, Model as _};
-use tenure_model::{Bounds, Bug, Protocol, Runs, Several, SeveralBug, Shards, Sharing, work};
+use tenure_model::{Bounds, Bug, Deaths, Protocol, Runs, Several, SeveralBug, Shards, Sharing, work};
 
 const CLOCKS: Bounds = Bounds { horizon: 4, ..Bounds::CLOCKS };
 const ANSWERS: Bounds = Bounds { horizon: 3, ..Bounds::ANSWERS };
@@ -11,6 +11,8 @@ const MIXED: Sharing = Sharing { requests: 2, ..Sharing::MIXED };
 const BALANCE: Shards = Shards { shards: 3, ..Shards::BALANCE };
 const FAULTS: Shards = Shards { shards: 2, ..Shards::FAULTS };
 const RUNS: Runs = Runs { due_times: 3, standbys: 2 };
+const RESTART: Deaths = Deaths { horizon: 2, ..Deaths::RESTART };
+const NAMESAKES: Deaths = Deaths { horizon: 3, ..Deaths::NAMESAKES };
 
 #[test]
 fn two_holders_never_believe_to_hold_the_lease_at_once_whatever_clocks_and_raft_leaders_do() {
@@ -104,8 +106,23 @@ fn due_time_is_completed_once_and_never_granted_afterwards() {
     println!("{} states", checker.unique_state_count());
 }
 
+#[test]
+fn abandon_ends_the_request_of_a_dead_process_and_spares_others_of_its_name() {
+    for model in [RESTART, NAMESAKES] {
+        let checker = model.checker().threads(2).spawn_bfs().join();
+        checker.assert_properties();
+        println!("{} states", checker.unique_state_count());
+    }
+}
+
+#[test]
+fn abandon_of_a_process_that_is_only_disconnected_gives_two_believers() {
+    for model in [RESTART, NAMESAKES] {
+        notice(Deaths { abandons_disconnected: true, ..model }, Deaths::EXCLUSION);
+    }
+}
+
 /// Explores a model until the property with this name is violated, and prints the way there.
-#[cfg(tenure_bugs)]
 fn notice<M>(model: M, claim: &'static str)
 where
     M: stateright::Model + Send + Sync + 'static,
@@ -127,7 +144,7 @@ fn found(explored: Result<usize, &str>) {
 fn each_deliberate_mistake_of_the_table_breaks_its_rule() {
     use tenure_model::Rule;
 
-    const MISTAKES: [(&str, fn()); 23] = [
+    const MISTAKES: [(&str, fn()); 25] = [
         ("bug_writer_beside_readers", || notice(SHARES, Rule::Exclusion.claim())),
         ("bug_own_limit_only", || notice(SHARES, Rule::Limits.claim())),
         ("bug_sublease_granted_twice", || notice(SHARES, Rule::GrantedOnce.claim())),
@@ -143,6 +160,8 @@ fn each_deliberate_mistake_of_the_table_breaks_its_rule() {
         ("bug_grant_uses_run_up", || notice(RUNS, Runs::REMEMBERED)),
         ("bug_done_run_granted", || notice(RUNS, Runs::NOT_AGAIN)),
         ("bug_done_until_forgotten", || notice(RUNS, Runs::REMEMBERED)),
+        ("bug_abandon_by_holder_name", || notice(NAMESAKES, Deaths::NOT_EARLY)),
+        ("bug_abandon_ends_restarted", || notice(RESTART, Deaths::NOT_EARLY)),
         ("bug_next_of_old_schedule", || found(work::explore_job(9))),
         ("bug_pause_made_up", || found(work::explore_job(9))),
         ("bug_begun_run_dropped", || found(work::explore_job(9))),
