@@ -10,7 +10,10 @@ use super::{
     },
 };
 use proptest::{collection::vec, prelude::*, sample::Index};
-use tenure_lease::{HoldChange, LeaseTable, UnixMillis};
+use tenure_lease::{
+    HoldChange, LeaseTable, Release, ReleaseBy, UnixMillis,
+    engine::{self, AbandonedRequest},
+};
 
 /// Returns commands without options, for so many leases.
 fn plain_command(leases: usize) -> impl Strategy<Value = RandomCommand> {
@@ -239,6 +242,82 @@ proptest! {
     #[test]
     fn table_grants_and_completes_runs_as_the_naive_one_does(rounds in rounds_of(run_command(), 40)) {
         compare_with_naive_table(&rounds, CAPACITIES[0]);
+    }
+}
+
+/// Returns a run of any kind in which many requests are given up.
+fn rounds_with_leaves() -> impl Strategy<Value = Vec<Round>> {
+    let with_leaves = |command: BoxedStrategy<RandomCommand>| {
+        let leave = any::<u16>().prop_map(|request| RandomCommand::Leave { request });
+        rounds_of(prop_oneof![6 => command, 1 => leave], 60)
+    };
+    prop_oneof![
+        with_leaves(sharing_command().boxed()),
+        with_leaves(shard_command().boxed()),
+        with_leaves(run_command().boxed()),
+    ]
+}
+
+/// Replaces the releases by request id in an entry with one Abandon of all their requests, which it returns.
+fn abandon_instead_of_release(entry: &mut engine::Entry) -> Vec<AbandonedRequest> {
+    let mut requests = Vec::new();
+    entry.commands.retain(|command| {
+        let engine::Command::Release { release, .. } = command else { return true };
+        let Release { key, by: ReleaseBy::Request { holder, request_id } } = (**release).clone() else { return true };
+        requests.push(AbandonedRequest { key, holder, request_id });
+        false
+    });
+    entry.commands.push(engine::Command::Abandon(requests.clone()));
+    requests
+}
+
+/// Applies random entries with Abandon commands to a table that is restored from a snapshot now and then, and to a twin
+/// that never is. The naive table has no Abandon, and only supplies tokens and requests that are likely to exist.
+fn abandon_at_random(rounds: &[Round]) {
+    let mut table = bootstrapped(CAPACITIES[0]);
+    let mut twin = bootstrapped(CAPACITIES[0]);
+    table.use_version(11);
+    twin.use_version(11);
+    let mut naive = NaiveTable::new(START, LIMITS, CAPACITIES[0]);
+    naive.version = 10;
+    let mut now = 0;
+    for round in rounds {
+        // The pauses of an hour would only cost time.
+        now += round.elapsed_ms.min(11_000);
+        for tick in ticks_before(table.clock(), now) {
+            naive.apply(tick, &[], &[], &[]);
+            table.apply(LEADER, entry(tick, []), false);
+            twin.apply(LEADER, entry(tick, []), false);
+        }
+        let (commands, options) = commands(round, &naive);
+        naive.apply(now, &commands, &options, &[]);
+        let mut entry = engine::Entry::from_released(entry(now, commands), options);
+        let requests = abandon_instead_of_release(&mut entry);
+        let applied = table.execute(LEADER, entry.clone(), false);
+        let by_twin = twin.execute(LEADER, entry, false);
+        table.check_invariants();
+        assert_eq!((&applied.outcomes, &applied.events), (&by_twin.outcomes, &by_twin.events), "at {now}");
+        let dead_tokens = Vec::from_iter(applied.closed.iter().filter(|it| it.process_died).map(|it| it.token));
+        for event in applied.released().events {
+            let Some(hold) = event.ended.as_ref().filter(|hold| dead_tokens.contains(&hold.token)) else { continue };
+            let lease = event.lease.name.split(':').next();
+            let is_named = requests.iter().any(|it| Some(&*it.key.name) == lease && it.holder == hold.holder);
+            assert!(is_named, "at {now}, {requests:?} ended {hold:?}");
+        }
+        if round.restore {
+            table = restore(&bytes(&table)).expect("a written snapshot can be restored");
+            table.check_invariants();
+        }
+        assert_eq!(table.state_hash(), twin.state_hash(), "state at {now}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn random_abandons_keep_the_invariants_also_from_snapshots(rounds in rounds_with_leaves()) {
+        abandon_at_random(&rounds);
     }
 }
 
