@@ -39,8 +39,9 @@ sdk-java    | side    | python3 javac ip                 | the SDK for Java
 sdk-go      | side    | venv ip                          | the SDK for Go
 sdk-js      | side    | python3 ip                       | the SDK for JavaScript
 example     | wait    |                                  | the tests of the example service
-elections   | wait    | venv git ip nft javac node       | every SDK has one leader despite faults, and tenure why explains each change
+elections   | wait    | venv git ip nft javac node       | every SDK has one leader despite faults, tenure why explains each change, and the guard works
 election-faults | wait | venv git ip nft javac node haproxy nginx | elections of every client, over every route, through every fault of the cluster
+guard       | wait    | python3 javac node               | 1,000 kills for each SDK, and the election matrix, with tenure guard
 stored-data | wait    |                                  | the data directories and backups of each release open whole
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
 storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
@@ -270,6 +271,7 @@ step_upgrades() {
     "$optimised/previous-release" --all
     for name in cli operations; do built "$name" --ignored ::older_release || outcome=1; done
     timeout 900 sdk-tests/endings.py --old-replica "$("$optimised/previous-release")" old-replica || outcome=1
+    timeout 900 sdk-tests/guard.py --old-replica "$("$optimised/previous-release")" old-replica || outcome=1
     return "$outcome"
 }
 
@@ -292,6 +294,15 @@ step_elections() {
     timeout 900 sdk-tests/election_faults.py --apps "$apps" --route=direct \
         --client={rust,python,go,js,java,elect,exec} follower-partitioned
     timeout 900 sdk-tests/endings.py --apps "$apps"
+    timeout 900 sdk-tests/guard.py --apps "$apps"
+}
+
+step_guard() {
+    local apps=$target/guard-apps
+    rm -rf "$apps"
+    timeout 3600 sdk-tests/guard.py --apps "$apps" --kills 1000 --client={rust,python,go,js,java} kills
+    timeout 900 sdk-tests/guard.py --apps "$apps" --kills 100 --client={python-asyncio,elect} kills
+    timeout 900 sdk-tests/elections.py --apps "$apps" --guard
 }
 
 step_storage() { built storage; }

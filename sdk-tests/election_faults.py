@@ -30,6 +30,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--client", action="append", choices=CLIENTS, help="may be repeated; default: all")
     parser.add_argument("--route", action="append", choices=ROUTES, help="may be repeated; default: all")
     parser.add_argument("--logs", type=Path, metavar="DIR", help="copy all logs here at the end")
+    parser.add_argument("--guard", action="store_true", help="run every application with a real tenure guard")
     parser.add_argument("--verbose", action="store_true", help="also describe the elections that pass")
     sandbox.add_arguments(parser)
     args = parser.parse_args()
@@ -65,7 +66,7 @@ def main() -> int:
     if not test_checker.passes():
         return 1
     with ExitStack() as stack:
-        bed = Testbed(args.route, stack)
+        bed = Testbed(args.route, stack, has_guard=args.guard)
         if args.logs:
             no_logs = shutil.ignore_patterns("[123]", "volume", "*.sock", "*.so")
             stack.callback(shutil.copytree, bed.cluster.dir, args.logs, ignore=no_logs, dirs_exist_ok=True)

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Runs a small application of each SDK through faults, and checks that at most one leader works at a time.
 
-TENURE_BIN_DIR names the folder of tenured and examples/election-app; the default is target/debug. README.md describes
-the scenarios and the applications.
+TENURE_BIN_DIR names the folder of tenured, tenure and examples/election-app; the default is target/debug. README.md
+describes the scenarios and the applications.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from election_matrix import test_checker  # noqa: E402
 from election_matrix.apps import Client, Election  # noqa: E402
 from election_matrix.checker import Rule, check  # noqa: E402
 from election_matrix.clients import ROOT, RUST_APP, SDKS, build_sdk  # noqa: E402
+from election_matrix.guard import Guard  # noqa: E402
 from election_matrix.scenarios import SCENARIOS  # noqa: E402
 from waiting import WaitedInVain  # noqa: E402
 
@@ -36,6 +37,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--sdk", action="append", choices=SDKS, help="may be repeated; default: all")
     parser.add_argument("--checkout", type=Path, metavar="DIR", help="take the SDKs from another checkout")
     parser.add_argument("--jobs", type=int, default=12, help="the number of elections at a time; default: 12")
+    parser.add_argument("--guard", action="store_true", help="run every application with a real tenure guard")
     parser.add_argument("--verbose", action="store_true", help="also print the terms of elections that pass")
     parser.add_argument("--apps", type=Path, metavar="DIR", help="keep the built applications here, and reuse them")
     args = parser.parse_args()
@@ -51,7 +53,8 @@ def parse_arguments() -> argparse.Namespace:
     args.scenarios = [name for name in SCENARIOS if name in args.scenarios or not args.scenarios]
     if not any(SCENARIOS[name].only in ("", *args.sdk) for name in args.scenarios):
         parser.error("none of these scenarios applies to these SDKs")
-    for program in [BIN_DIR / "tenured", *([RUST_APP] if "rust" in args.sdk else [])]:
+    programs = [BIN_DIR / "tenured", *([BIN_DIR / "tenure"] if args.guard else [])]
+    for program in [*programs, *([RUST_APP] if "rust" in args.sdk else [])]:
         if not program.is_file():
             parser.error(f"{program} is missing; run cargo build --bins --examples, or set TENURE_BIN_DIR")
     return args
@@ -95,7 +98,8 @@ def main() -> int:
         apps = [app for sdk in args.sdk for app in build_sdk(sdk, folder / sdk, args.checkout or ROOT).items()]
         cluster = stack.enter_context(Cluster(CALM))
         grpc, http = cluster.env["TENURE_ENDPOINTS"], cluster.env["TENURE_URLS"]
-        clients = [Client(name, program, grpc if name == "rust" else http) for name, program in apps]
+        guard = Guard(cluster.dir, stack).start(cluster.env).env if args.guard else None
+        clients = [Client(name, program, grpc if name == "rust" else http, guard) for name, program in apps]
         pool = ThreadPoolExecutor(args.jobs)
         stack.callback(pool.shutdown, cancel_futures=True)
         runs = {name: [pool.submit(play, name, it, cluster, args.verbose) for it in clients] for name in args.scenarios}

@@ -39,6 +39,7 @@ jobs:
           - steps: old-cli old-runners
           - steps: sdk-python sdk-go sdk-js sdk-java sdks elections example web site guides fuzz
           - steps: election-faults stubs
+          - steps: guard
           - steps: tools storage abuse bench simulation safety-bugs campaign bugs model
           - steps: kube kube-rs kubernetes chaos
           - steps: chart

@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-from contextlib import ExitStack
+from collections.abc import Mapping
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -30,19 +31,37 @@ class Client(NamedTuple):
     name: str
     program: Path
     endpoints: str
+    # The environment that names a guard, if the applications have one.
+    guard: Mapping[str, str] | None = None
 
 
 class App:
     """One process. It writes to files, so that no reader can slow it down."""
 
-    def __init__(self, holder: str, command: list[str], folder: Path, group: int | None = None) -> None:
+    def __init__(
+        self,
+        holder: str,
+        command: list[str],
+        folder: Path,
+        group: int | None = None,
+        *,
+        env: Mapping[str, str] | None = None,
+        kills_children: bool = False,
+    ) -> None:
+        """The only `TENURE_` variables are those of `env`. With `kills_children`, `kill` ends a process group."""
         self.holder, self.log, self.errors = holder, folder / f"{holder}.log", folder / f"{holder}.err"
-        env = {name: value for name, value in os.environ.items() if not name.startswith("TENURE_")}
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("TENURE_")}
         self.sick_file = folder / f"{holder}.sick"
-        env["ELECTION_SICK_FILE"] = str(self.sick_file)
+        self._has_process_group = kills_children
         with self.log.open("ab") as log, self.errors.open("ab") as errors:
             self.process = subprocess.Popen(
-                command, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=errors, group=group
+                command,
+                env={**inherited, **(env or {}), "ELECTION_SICK_FILE": str(self.sick_file)},
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=errors,
+                group=group,
+                process_group=0 if kills_children else None,
             )
 
     def last_line(self) -> str:
@@ -66,6 +85,22 @@ class App:
     def wait_for_work(self, milliseconds: float = 500) -> None:
         until(lambda: self.longest_term_ms() >= milliseconds, f"{self.holder} has worked {milliseconds} ms", PATIENCE)
 
+    def is_guarded(self) -> bool:
+        """Returns the latest status of an election app, or whether the CLI has reported a guard."""
+        statuses = [line for line in lines_of(self.log.read_text()) if line in ("guarded", "unguarded")]
+        return statuses[-1] == "guarded" if statuses else "guarded by" in self.errors.read_text()
+
+    def wait_until_guarded(self) -> None:
+        until(self.is_guarded, f"{self.holder} is guarded", PATIENCE)
+
+    def state(self) -> str:
+        """Returns the kernel's letter for the state of the main thread."""
+        return Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()[0]
+
+    def freeze(self) -> None:
+        self.send(signal.SIGSTOP)
+        until(lambda: self.state() == "T", f"{self.holder} is stopped", PATIENCE)
+
     def has_exited(self) -> bool:
         return self.process.poll() is not None
 
@@ -83,6 +118,11 @@ class App:
         self.expect_shutdown()
 
     def kill(self) -> None:
+        if self._has_process_group:
+            # The id can be reused once the group has ended, so it is signalled only once.
+            self._has_process_group = False
+            with suppress(ProcessLookupError):
+                os.killpg(self.process.pid, signal.SIGKILL)
         self.process.kill()
         self.process.wait(PATIENCE)
 
@@ -112,9 +152,11 @@ class Election:
     def _enqueue(self, holder: str, fault: str) -> App:
         name, client = self._folder.name, self._client
         command = [str(client.program), client.endpoints, name, holder, str(self.duration_ms), fault, *self._calls]
-        app = App(holder, command, self._folder)
+        app = App(holder, command, self._folder, env=client.guard)
         self._stack.callback(app.kill)
         self.apps.append(app)
         app.wait_for_line("campaigning")
         self.expect_queue(*self.apps)
+        if client.guard:
+            app.wait_until_guarded()
         return app

@@ -39,6 +39,10 @@ class Program(NamedTuple):
         return self.name not in ("exec", "grpcio")
 
     @property
+    def registers_with_guard(self) -> bool:
+        return self.name in (*SDKS, "python-asyncio", "elect")
+
+    @property
     def is_released(self) -> bool:
         return self.name.endswith(RELEASE)
 

@@ -63,7 +63,10 @@ class Contest:
         return max((step for step in steps if step.last >= (since or now() - SECOND)), default=None)
 
     def is_steady(self) -> bool:
-        """Tells whether one candidate leads, the other waits, and the observer knows it."""
+        """Tells whether one candidate leads, the other waits, the observer knows it, and a guard has accepted both."""
+        needs_guard = self._bed.guard and self.program.registers_with_guard
+        if needs_guard and not all(self._apps[role].is_guarded() for role in self.CANDIDATES):
+            return False
         if not (leader := self.leader()) or leader.token == self._asked_to_yield or not self._is_seen(leader):
             return False
         queue = self._call("?includeQueue=true").get("queue", [])

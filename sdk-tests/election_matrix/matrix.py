@@ -41,7 +41,7 @@ class Matrix:
         # One cell starts at a time, because a crowd of starting JVMs would exceed their own timeouts.
         for program, route in itertools.product(programs, routes):
             contests = contests_of(bed, program, route)
-            self._require(contests, Contest.is_steady, "have no leader, standby or observer")
+            self._require(contests, Contest.is_steady, "have no leader, standby, observer or guard")
             self._contests += contests
         self._heirs = [contest for contest in self._contests if isinstance(contest, SoleHeir)]
         self._pairs = [contest for contest in self._contests if contest not in self._heirs]

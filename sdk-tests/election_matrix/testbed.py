@@ -15,6 +15,7 @@ from waiting import until
 
 from .apps import App
 from .clients import ROOT, Program
+from .guard import Guard
 from .network import BAD, HOST, PREFERRED, SERVICE_HOST, SERVICE_PORTS, Group, Network
 from .timeline import DURATION
 
@@ -68,13 +69,15 @@ class FaultyCluster(Cluster):
 class Testbed:
     """The stack ends all its processes."""
 
-    def __init__(self, routes: list[str], stack: ExitStack) -> None:
+    def __init__(self, routes: list[str], stack: ExitStack, *, has_guard: bool = False) -> None:
         self.cluster = cluster = FaultyCluster()
         # The firewall comes first, because it marks only new connections.
         self.network = Network(cluster)
         stack.enter_context(cluster)
         # The runner's own calls go to a replica that is not the bad one.
         self.replica = Replica(HOST, cluster.first_port)
+        # The guard is outside the clients' firewall groups, so it could end a lease whose holder is cut off.
+        self.guard = Guard(cluster.dir, stack).start(cluster.env) if has_guard else None
         options = {"group": int(Group.DIRECT), "start_new_session": True}
         self._stack, self._haproxy = stack, HAProxy(cluster, **options)
         grpc, http = (f"{SERVICE_HOST}:{port}" for port in SERVICE_PORTS.values())
@@ -96,7 +99,7 @@ class Testbed:
         folder.mkdir(exist_ok=True)
         if program.is_released:
             command.append("released")
-        app = App(holder, command, folder, int(group))
+        app = App(holder, command, folder, int(group), env=self.guard.env if self.guard else None)
         self._stack.callback(app.kill)
         return app
 

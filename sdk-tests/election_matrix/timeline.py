@@ -13,7 +13,8 @@ DURATION = BOUND = 15
 _WORKING = re.compile(r"working (\d+) (\d+)")
 _SIGHTING = re.compile(r"(?:sees|unknown) (\d+) ?(\d*)")
 KNOWN_LINE = re.compile(
-    r"campaigning|observing|stopping|shut down|heap is free|still running|unhealthy|(working|sees) \d+ \d+|unknown \d+"
+    r"campaigning|observing|stopping|shut down|heap is free|still running|unhealthy|guarded|unguarded"
+    r"|(working|sees) \d+ \d+|unknown \d+"
 )
 
 

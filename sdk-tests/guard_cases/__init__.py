@@ -1,0 +1,1 @@
+"""The parts of guard.py, which checks that `tenure guard` ends the leases of dead processes, and no others."""
