@@ -125,6 +125,11 @@ def change_uid(client: tenure.Client) -> None:
     work(acquire(client))
 
 
+def before_reclaim(client: tenure.Client) -> None:
+    with client.lease(NAME, holder="restarting", duration=SECONDS) as lease:
+        work(lease.token)
+
+
 def reclaim(client: tenure.Client) -> None:
     with client.lease(NAME, holder="restarting", duration=SECONDS, reclaim=True) as lease:
         work(lease.token)
@@ -167,6 +172,7 @@ ROLES: dict[str, Callable[[tenure.Client], None]] = {
     "fork": fork,
     "relay": relay,
     "other-uid": change_uid,
+    "before-reclaim": before_reclaim,
     "reclaim": reclaim,
     "run": run,
     "shards": shards,

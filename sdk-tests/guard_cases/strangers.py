@@ -66,7 +66,7 @@ def late(trial: Trial) -> None:
 def late_after_reclaim(trial: Trial) -> None:
     """Like `late`, but the new process takes over the old hold."""
     guard = trial.start_guard("--delay", "1s")
-    old = trial.start_python("old", "reclaim")
+    old = trial.start_python("old", "before-reclaim")
     first_token(old)
     guard.freeze()
     old.kill()

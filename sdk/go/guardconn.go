@@ -72,7 +72,8 @@ type registration struct {
 
 // register tells the guard of a request that is about to be sent, unless its lease may outlive the process.
 func (c *Client) register(id, name, kind string, w wish) *registration {
-	if c.guard == nil || w.Unguarded {
+	// After a reclaim, the earlier holder may still be working, so only the expiry may let a third one start.
+	if c.guard == nil || w.Unguarded || (w.Reclaim && !w.isHeartbeat) {
 		return nil
 	}
 	namespace := cmp.Or(w.namespace, c.namespace)

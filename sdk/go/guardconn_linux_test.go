@@ -118,6 +118,7 @@ func TestGuardNeverEndsWhatMustOutliveTheProcess(t *testing.T) {
 	must(client.Acquire(ctx, "lock", unguarded))
 	must(client.Once(ctx, "job", time.Now(), OnceOptions{LeaseOptions: unguarded}))
 	must(client.ShardGroup(ctx, "group", 1, unguarded))
+	must(client.Acquire(ctx, "reclaimed", LeaseOptions{Holder: "me", Reclaim: true}))
 	must(client.ShardGroup(ctx, "reclaiming", 1, LeaseOptions{Reclaim: true}))
 	check(startBeating(t, client, HeartbeatOptions{Unguarded: true}).Stop())
 	startBeating(t, client, HeartbeatOptions{}).StopKeepingLease()

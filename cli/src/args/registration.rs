@@ -29,6 +29,7 @@ impl Registration {
             }
             Command::Heartbeat(args) if args.no_release => "--no-release keeps the lease after this process exits",
             Command::Exec(args) if args.min_hold.is_some() => "--min-hold keeps the lease after this process exits",
+            Command::Exec(args) if args.reclaim => "with --reclaim, the earlier holder may still be working",
             Command::Shards(args) if args.reclaim => "--reclaim keeps the shards for a restart",
             Command::Exec(_) | Command::Cron(_) | Command::Shards(_) if !is_init => {
                 "this process is not PID 1, so its command could outlive it"
@@ -112,6 +113,7 @@ mod tests {
                 ("heartbeat a --no-release", "--no-release"),
                 ("exec a --min-hold 1s -- true", "--min-hold"),
                 ("shards a --count 2 --holder h --reclaim -- true", "--reclaim"),
+                ("exec a --holder h --reclaim -- true", "--reclaim"),
                 ("acquire a", "acquire"),
                 ("mcp", "claim"),
             ] {

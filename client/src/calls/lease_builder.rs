@@ -151,7 +151,7 @@ impl LeaseBuilder {
         /// it to false if the lease protects something that outlives this process, such as a child process or an
         /// address. Default: yes.
         ///
-        /// A lease with a [`request_id`](Self::request_id) is never guarded, nor is a shard worker that
+        /// A lease with a [`request_id`](Self::request_id) is never guarded, nor is one that
         /// [reclaims](Self::reclaim). A [`Lease`] that is dropped without a panic is no longer guarded.
         guarded(guarded: bool) => guarded = guarded;
     }

@@ -21,9 +21,11 @@ impl Kind {
         if !request.request_id.is_empty() {
             // A restarted process may use the caller's id again, and the guard would end its lease.
             None
+        } else if request.reclaim && !is_heartbeat {
+            // The earlier holder may still be working, and a worker expects its shards to wait for its restart.
+            None
         } else if request.shards > 0 {
-            // A worker that reclaims expects its shards to wait for its restart.
-            (!request.reclaim).then_some(Self::Worker)
+            Some(Self::Worker)
         } else if request.due_time.is_some() || request.follows_job {
             Some(Self::Run)
         } else {
@@ -109,7 +111,7 @@ mod tests {
         let plain = AcquireRequest::default;
         for (request, kind) in [
             (plain(), Some(Kind::Lease)),
-            (AcquireRequest { reclaim: true, ..plain() }, Some(Kind::Lease)),
+            (AcquireRequest { reclaim: true, ..plain() }, None),
             (AcquireRequest { due_time: Some(prost_types::Timestamp::default()), ..plain() }, Some(Kind::Run)),
             (AcquireRequest { follows_job: true, ..plain() }, Some(Kind::Run)),
             (AcquireRequest { shards: 4, ..plain() }, Some(Kind::Worker)),

@@ -42,7 +42,8 @@ export function planOf(options) {
 /** Tells the guard of a request that is about to be sent, unless its lease may outlive the process. */
 export function register({ guard, namespace, name }, plan, requestId) {
   const { guarded, kind, terms, body, onRegistered } = plan;
-  if (!guard || !guarded) return undefined;
+  // After a reclaim, the earlier holder may still be working, so only the expiry may let a third one start.
+  if (!guard || !guarded || (body.reclaim && kind !== 'heartbeat')) return undefined;
   const registration = guard.add(requestId, terms.duration, { namespace, name, holder: body.holder, kind });
   onRegistered?.(Boolean(registration));
   return registration;

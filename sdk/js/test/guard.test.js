@@ -135,6 +135,7 @@ test('what must outlive the process is not registered', async (t) => {
   await client.acquire('lock', unguarded);
   await client.once('job', new Date(), unguarded);
   await client.shardGroup('group', 1, unguarded);
+  await client.acquire('reclaimed', { holder: 'me', reclaim: true });
   await client.shardGroup('reclaiming', 1, { reclaim: true });
   await (await serve(t)).client().acquire('in-a-test');
   await (await beating(client, namespace, unguarded)).stop();

@@ -164,6 +164,7 @@ def test_exclusions(guard, client, namespace):
     client.lease("lock", guarded=False).acquire()
     election = client.election("election", guarded=False)
     election.campaign()
+    client.lease("reclaimed", holder="me", reclaim=True).acquire()
     client.shard_group("reclaiming", 1, holder="me", reclaim=True).next(TIMEOUT)
     client.shard_group("group", 1, guarded=False).next(TIMEOUT)
     with client.heartbeat(namespace, guarded=False), client.once("job", datetime.now(timezone.utc), guarded=False):

@@ -195,6 +195,7 @@ async fn excluded_requests_are_not_registered() -> anyhow::Result<()> {
     let _set = Client::acquire_all([client.lease("set").request_id("ours")]).await?;
     let _run = client.lease("run").guarded(false).once(UNIX_EPOCH + LONG).await?;
     let _reclaiming = client.lease("reclaiming").reclaim(true).shard_group(1).await?;
+    let _reclaimed = client.lease("reclaimed").holder("me").reclaim(true).acquire().await?;
     let _named = client.lease("named").request_id("worker").shard_group(1).await?;
     let mut heartbeat = client.heartbeat("node").guarded(false).start()?;
     beats(&mut heartbeat).await?;

@@ -183,6 +183,9 @@ def register(session: Session, spec: Spec, fields: Json) -> Registration:
     """Tells the guard of a new request, if there is a guard and the lease should end with the process."""
     if not session.guard or not spec.guarded:
         return UNREGISTERED
+    # The earlier holder with this name may still be working, so only the expiry may let a third one start.
+    if spec.options.get("reclaim") and spec.kind != "heartbeat":
+        return UNREGISTERED
     names = {"namespace": spec.namespace, "name": spec.name, "holder": fields["holder"], "kind": spec.kind}
     registration = session.guard.add(fields["requestId"], spec.terms.duration, **names)
     if spec.progress:

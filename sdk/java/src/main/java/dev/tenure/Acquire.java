@@ -50,7 +50,8 @@ record Acquire(
 
     /** Returns the guard with which the request registers, or null. */
     Guard guard() {
-        return guardKind == null ? null : client.guard;
+        // After a reclaim, the earlier holder may still be working, so only the expiry may let a third one start.
+        return guardKind == null || (reclaim && !guardKind.equals("heartbeat")) ? null : client.guard;
     }
 
     /** Tells the guard of a request id that is about to be sent. */

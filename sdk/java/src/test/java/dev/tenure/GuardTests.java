@@ -160,6 +160,7 @@ final class GuardTests {
         lease(client, "lock").guarded(false).acquire();
         lease(client, "job").guarded(false).once(Instant.now());
         lease(client, "group").guarded(false).shardGroup(1);
+        lease(client, "reclaimed").reclaim(true).acquire();
         lease(client, "reclaiming").reclaim(true).shardGroup(1);
         beating(client, false).stop();
         beating(client, true).closeKeepingLease();
