@@ -72,13 +72,16 @@ struct Seen {
 
 impl Seen {
     /// Takes the time that a lease tells by itself: the begin of the hold of a Ready node, the end of the last
-    /// heartbeat of one that is gone, or the release of one that has left, if the lease has its last hold.
+    /// heartbeat of one that is gone, or the end of its last hold, if the lease has that.
     fn new(mut lease: v1::Lease, deleted: bool) -> Self {
         let last_heartbeat = timestamp(lease.renew_time.or(lease.acquire_time).as_ref());
+        let end = end_of(lease.token, &std::mem::take(&mut lease.recent_holds));
+        let expiry = last_heartbeat.and_then(|time| time.checked_add(duration(lease.duration.as_ref())?).ok());
         let since = match lease.state() {
             State::Held => timestamp(lease.acquire_time.as_ref()),
-            State::Expired => last_heartbeat.and_then(|time| time.checked_add(duration(lease.duration.as_ref())?).ok()),
-            _ => end_of(lease.token, &std::mem::take(&mut lease.recent_holds)),
+            // An expiry in the future means that a guard has ended the lease early.
+            State::Expired => end.or(expiry.filter(|expiry| *expiry <= clock::now())),
+            _ => end,
         };
         Self { lease, since, deleted }
     }
@@ -86,6 +89,11 @@ impl Seen {
     /// Tells whether the node has ended a hold. One that never sent a heartbeat is Left too, but since no known time.
     fn has_left(&self) -> bool {
         self.lease.state() == State::Free && self.lease.token != 0 && !self.deleted
+    }
+
+    /// Tells whether the node is gone or has left, at a time that only its last hold can tell.
+    fn lacks_end(&self) -> bool {
+        self.since.is_none() && (self.has_left() || (self.lease.state() == State::Expired && !self.deleted))
     }
 
     /// Returns the word for the state. Scripts get that of Kubernetes and of the SDKs for a node that is gone.
@@ -113,7 +121,7 @@ async fn add_times_of_leaving(client: &Client, printer: Printer, nodes: &mut [Se
     let (mut reads, mut left) = (JoinSet::new(), 0..nodes.len());
     loop {
         while reads.len() < MAX_IN_FLIGHT
-            && let Some(at) = left.find(|at| nodes[*at].has_left() && nodes[*at].since.is_none())
+            && let Some(at) = left.find(|at| nodes[*at].lacks_end())
         {
             let (client, v1::Lease { namespace, name, .. }) = (client.clone(), nodes[at].lease.clone());
             let request = GetRequest { namespace, name, stale: true, ..Default::default() };
@@ -143,7 +151,7 @@ async fn add_times_of_list(client: &Client, list: ListRequest, nodes: &mut [Seen
     let leases = client.raw().list_all(list).await.map(|all| all.leases).unwrap_or_default();
     let ends: BTreeMap<_, _> =
         leases.iter().map(|lease| (lease.token, end_of(lease.token, &lease.recent_holds))).collect();
-    for seen in nodes.iter_mut().filter(|seen| seen.has_left()) {
+    for seen in nodes.iter_mut().filter(|seen| seen.lacks_end()) {
         seen.since = ends.get(&seen.lease.token).copied().flatten();
     }
 }
@@ -197,7 +205,7 @@ async fn follow(client: &Client, mut rows: Rows, list: ListRequest, nodes: Nodes
                 continue;
             }
         };
-        if news.iter().filter(|seen| seen.has_left()).count() > MAX_READ_SINGLY {
+        if news.iter().filter(|seen| seen.lacks_end()).count() > MAX_READ_SINGLY {
             add_times_of_list(client, list.clone(), &mut news).await;
         }
         add_times_of_leaving(client, rows.printer, &mut news).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use maud::{Markup, html};
 use tenure_lease::{
     EndReason, Hold, HoldFacts, LeaseKey, QUARANTINE_HOLDER, SHARED_HOLDER, UnixMillis,
-    engine::{HoldNote, HoldResult},
+    engine::{HoldNote, HoldResult, PROCESS_DIED},
 };
 use tenure_proto::v1;
 
@@ -75,6 +75,9 @@ impl Holds {
             (QUARANTINE_HOLDER, Some(EndReason::Expired)) => ("ended", "The quarantine is over."),
             (SHARED_HOLDER, None) => ("shared", "Subleases are held."),
             (SHARED_HOLDER, Some(EndReason::Released)) => ("released", "The last sublease has ended."),
+            (_, Some(EndReason::Expired)) if self.result(at).is_some_and(|it| &*it.message == PROCESS_DIED) => {
+                ("expired", "The process died.")
+            }
             (_, reason) => text::ending(reason),
         }
     }

@@ -187,7 +187,8 @@ impl Lease {
         let ran_out = || timestamp(lease.renew_time.as_ref())?.checked_add(duration(lease.duration.as_ref())?).ok();
         let since = match state {
             State::Held => timestamp(lease.acquire_time.as_ref()),
-            State::Expired => ran_out(),
+            // A guard ends a lease before it runs out.
+            State::Expired => ran_out().map(|time| time.min(now)),
             State::Free | State::Unspecified => None,
         };
         Self {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_lease::LeaseKey;
+use tenure_lease::{LeaseKey, engine::PROCESS_DIED};
 use tenure_proto::v1;
 use tonic::{Request, Status};
 
@@ -112,15 +112,18 @@ pub(super) async fn list(
     Ok(v1::ListResponse { header: service.headers.at(listing.revision()), leases, next_page_token })
 }
 
-/// Adds the end of the last hold to the leases that were released, unless they have been deleted since the list began.
+/// Adds the end of the last hold to the leases that were released or abandoned, unless they have been deleted since the
+/// list began.
 async fn add_releases(service: &Service, leases: &mut [v1::Lease]) {
     for some in leases.chunks_mut(MAX_LOOKED_UP_AT_ONCE) {
         {
             let table = service.parts.applied_state.table.read();
-            for lease in some.iter_mut().filter(|lease| lease.state() == v1::lease::State::Free && lease.token != 0) {
+            for lease in some.iter_mut().filter(|lease| lease.state() != v1::lease::State::Held && lease.token != 0) {
                 let key = LeaseKey::trusted(lease.namespace.as_str(), lease.name.as_str());
                 let holds = recent_holds(&table, &key);
                 let last = holds.iter().find(|hold| hold.token() == lease.token).map(RecordedHold::to_wire);
+                let has_died = |hold: &v1::Hold| hold.result.as_ref().is_some_and(|it| it.message == PROCESS_DIED);
+                let last = last.filter(|hold| lease.state() == v1::lease::State::Free || has_died(hold));
                 // Names are left out: the lease has the holder, and the principal needs another right.
                 let end = last.map(|hold| v1::Hold { holder: String::new(), principal: String::new(), ..hold });
                 lease.recent_holds.extend(end);

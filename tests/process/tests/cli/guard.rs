@@ -112,7 +112,14 @@ async fn killed_node_is_gone_at_once_and_counted() -> anyhow::Result<()> {
     node.says("guarded by").await?;
     printed(&nodes, "\"Ready\"").await?;
     node.signal(Signal::KILL)?;
-    printed(&nodes, "\"Unknown\"").await?;
+    let gone = |line: &str| serde_json::from_str::<Value>(line).ok().filter(|node| node["state"] == "Unknown");
+    let watched = nodes.line("a node that is gone", gone).await?;
+    let listed: Value = serde_json::from_str(&tenure(&cluster, "nodes -o json")?.ended().await?.exited(0)?.out)?;
+    let why: Value = serde_json::from_str(&tenure(&cluster, "why nodes/web -o json")?.ended().await?.exited(0)?.out)?;
+    for since in [&watched["since"], &listed["nodes"][0]["since"]] {
+        let second = |time: &Value| time.as_str().map(|time| time[..19].to_owned());
+        ensure!(since.is_string() && second(since) == second(&why["hold"]["endTime"]), "{since} in {why}");
+    }
     let history = tenure(&cluster, "history nodes/web")?.ended().await?.exited(0)?.out;
     ensure!(history.contains("EXPIRED") && history.contains("the process died"), "{history}");
     let (_, metrics) = tenure_tests::page(&cluster.replica(1)?.http.addr(), "/metrics").await?;
