@@ -28,12 +28,14 @@ def freeze(trial: Trial) -> None:
 
 def _survive(trial: Trial, role: str, complete: Callable[[App], object] = lambda _: None) -> None:
     """The lease outlasts the role's event. The handover after the kill shows that the process was guarded."""
-    trial.start_guard()
+    guard = trial.start_guard()
     holder = trial.start_python("holder", role)
     token, heir = first_token(holder), trial.add_heir()
     holder.send(signal.SIGUSR1)
     wait_for_message(holder, "done\n")
     complete(holder)
+    if role == "fork":
+        guard.wait_for_message("a child that it forked still has its socket")
     trial.expect_survival(holder, token)
     holder.kill()
     trial.expect_cause(token, "DIED")

@@ -141,7 +141,8 @@ const EXEC: &[&str] = &[
     "Crashes: If `tenure exec` dies, for example from `kill -9`, a watchdog process (`tenure-guard (exec watchdog)` in \
      `ps`) kills the command and its descendants. The watchdog reports any survivors and renews the lease until they \
      exit. The lease then expires within its duration. If the watchdog is killed at the same time, the kernel kills \
-     only the command itself (unless it is setuid), and only the fencing token protects your resources.",
+     only the command itself (unless it is setuid), and only the fencing token protects your resources. As PID 1 of a \
+     container, `tenure exec` registers with `tenure guard` if TENURE_GUARD is set.",
     "Pauses: If SIGSTOP or a debugger suspends `tenure exec`, the watchdog kills the command and prints a message when \
      a tenth of `--stop-before` (at most 250 ms) remains until the deadline. When resumed, `tenure exec` exits with \
      122. There is no watchdog when `tenure exec` is PID 1.",

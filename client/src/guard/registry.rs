@@ -257,7 +257,7 @@ impl State {
         }
         let path = path.display();
         let text = match problem {
-            None => format!("guarded by {path}: the leases of this process end as soon as it dies"),
+            None => format!("guarded by {path}, which will notice if this process dies"),
             Some(problem) => {
                 format!("the guard at {path} {problem}: leases of this process expire as usual after a crash")
             }

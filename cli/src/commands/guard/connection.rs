@@ -28,6 +28,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How often a closed connection checks whether its process has reconnected.
 const REPLACEMENT_CHECK: Duration = Duration::from_secs(1);
+const SURVIVOR_NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 type Reader = BufReader<UnixStream>;
 
@@ -115,10 +116,13 @@ struct Connection {
 impl Connection {
     async fn follow(&self, reader: Reader, exit: &Exit) -> io::Result<()> {
         let Self { id, process, guard } = self;
-        self.read_to_end(reader).await?;
+        tokio::select! {
+            read = self.read_to_end(reader) => read?,
+            () = self.report_surviving_child(exit) => {}
+        }
         guard.policy().closed(process, *id, guard.now());
         guard.deaths.notify_one();
-        while guard.policy().awaits_exit(process, *id) {
+        while guard.policy().awaits_exit(process, *id, guard.now()) {
             if let Ok(exited) = timeout(REPLACEMENT_CHECK, exit.wait()).await {
                 exited?;
                 guard.policy().exited(process, *id, guard.now());
@@ -126,6 +130,17 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    /// Explains why nothing happens if the socket stays open after the exit. It never returns.
+    async fn report_surviving_child(&self, exit: &Exit) {
+        if exit.wait().await.is_ok() {
+            sleep(SURVIVOR_NOTICE_DELAY).await;
+            let text = "a process has exited, but a child that it forked still has its socket: its leases expire as \
+                        usual unless that child exits too";
+            self.guard.log.write(text.into());
+        }
+        std::future::pending().await
     }
 
     async fn read_to_end(&self, mut reader: Reader) -> io::Result<()> {

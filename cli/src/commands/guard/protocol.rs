@@ -49,6 +49,9 @@ struct Fields {
 
 /// Returns the process id from the first line of a connection, or the reason to reject the connection.
 pub(super) fn accept_hello(line: &[u8], own: &Identity) -> Result<String, String> {
+    if line.is_empty() {
+        return Err(format!("the first line is longer than {MAX_LINE_BYTES} bytes"));
+    }
     let hello: Hello = serde_json::from_slice(line).map_err(|error| format!("the first line is invalid: {error}"))?;
     if hello.v != VERSION {
         return Err(format!("the guard does not support protocol version {}: upgrade it", hello.v));
@@ -125,6 +128,7 @@ mod tests {
             (r#"{"v":1,"process":"p"}"#, "another kernel"),
             (r#"{"v":1,"boot":"b","socket":"1:2"}"#, "process id"),
             (r#"{"v":2}"#, "version 2"),
+            ("", "longer than 4096"),
             ("GET / HTTP/1.1", "first line is invalid"),
         ] {
             assert!(hello(line).unwrap_err().contains(reason), "{line}");

@@ -15,6 +15,9 @@ use std::{
 
 use self::pacing::Pacing;
 
+/// How long a process may live on after it has closed its connections. An SDK that still has requests reconnects sooner.
+const MAX_WAIT_FOR_EXIT: Duration = Duration::from_secs(30);
+
 /// Numbers the connections in the order in which they were accepted.
 pub(super) type ConnectionId = u64;
 
@@ -49,6 +52,8 @@ struct Process {
     /// The only connection whose requests and exit count.
     newest: ConnectionId,
     open: BTreeSet<ConnectionId>,
+    /// When a connection was last closed.
+    closed_at: Duration,
     has_exited: bool,
     requests: BTreeMap<String, Request>,
 }
@@ -73,8 +78,13 @@ impl Policy {
 
     /// Adds a connection whose peer's exit can be observed. It replaces the requests of the process's earlier ones.
     pub(super) fn connect(&mut self, process: &str, connection: ConnectionId) {
-        let new =
-            || Process { newest: connection, open: BTreeSet::new(), has_exited: false, requests: BTreeMap::new() };
+        let new = || Process {
+            newest: connection,
+            open: BTreeSet::new(),
+            closed_at: Duration::ZERO,
+            has_exited: false,
+            requests: BTreeMap::new(),
+        };
         let process = self.processes.entry(process.to_owned()).or_insert_with(new);
         process.open.insert(connection);
         if connection > process.newest {
@@ -108,6 +118,7 @@ impl Policy {
     pub(super) fn closed(&mut self, process: &str, connection: ConnectionId, now: Duration) {
         if let Some(known) = self.processes.get_mut(process) {
             known.open.remove(&connection);
+            known.closed_at = now;
         }
         self.check(process, now);
     }
@@ -125,8 +136,13 @@ impl Policy {
         self.count -= self.processes.remove(process).map_or(0, |process| process.requests.len());
     }
 
-    /// Tells whether the exit of a connection's peer can still make a request due.
-    pub(super) fn awaits_exit(&self, process: &str, connection: ConnectionId) -> bool {
+    /// Tells whether to keep waiting for the exit of a closed connection's peer. It forgets a process that lives on for
+    /// long, such as one whose worker thread has ended, so that those do not use up the guard's connections.
+    pub(super) fn awaits_exit(&mut self, process: &str, connection: ConnectionId, now: Duration) -> bool {
+        let lives_on = |it: &Process| it.open.is_empty() && now.saturating_sub(it.closed_at) >= MAX_WAIT_FOR_EXIT;
+        if self.processes.get(process).is_some_and(lives_on) {
+            self.lose_proof(process);
+        }
         self.processes.get(process).is_some_and(|it| it.newest == connection && !it.has_exited)
     }
 

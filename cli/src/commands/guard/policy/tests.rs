@@ -56,12 +56,21 @@ fn reconnection_replaces_the_requests_and_an_inherited_socket_still_delays_them(
     policy.connect("p", 2);
     policy.add("p", 2, request("new", "main")).unwrap();
     policy.add("p", 1, request("stale", "main")).unwrap();
-    assert!(!policy.awaits_exit("p", 1) && policy.awaits_exit("p", 2));
+    assert!(!policy.awaits_exit("p", 1, ms(0)) && policy.awaits_exit("p", 2, ms(0)));
     policy.closed("p", 2, ms(0));
     policy.exited("p", 2, ms(0));
     assert_eq!(policy.next_due(), None);
     policy.closed("p", 1, ms(5));
     assert_eq!(due_ids(&mut policy, ms(5)), ["new"]);
+}
+
+#[test]
+fn process_that_lives_on_without_a_connection_is_forgotten() {
+    let mut policy = with_one_request(ms(0));
+    policy.closed("p", 1, ms(1000));
+    assert_eq!([30_999, 31_000].map(|now| policy.awaits_exit("p", 1, ms(now))), [true, false]);
+    policy.exited("p", 1, ms(31_000));
+    assert!(policy.next_due().is_none() && policy.processes.is_empty() && policy.count == 0);
 }
 
 #[test]
