@@ -136,7 +136,7 @@ fn succession_accounts_for_every_election_with_and_without_a_partition() -> anyh
 fn succession_with_kills_measures_the_guard() -> anyhow::Result<()> {
     let lines = measured(&["succession", "--kills", "3", "--lease-ms", "6000"])?;
     ensure!(lines.len() == 1 && times(&lines[0])?.0 == 3, "{lines:?}");
-    for name in ["free_500_max_ms", "pair_time_ratio", "guard_rss_mib"] {
+    for name in ["free_500_max_ms", "pair_time_percent", "guard_rss_mib"] {
         ensure!(lines[0][name].as_f64() > Some(0.0), "{name}: {lines:?}");
     }
     Ok(())

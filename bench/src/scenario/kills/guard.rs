@@ -78,7 +78,7 @@ impl Guard {
         let memory = usage::rss(self.child.id().context("the guard has ended")?)?;
         Ok(vec![
             ("free_500_max_ms", ms(slowest)),
-            ("pair_time_ratio", Spread::of(ratios).context("nothing was measured")?.median),
+            ("pair_time_percent", 100.0 * Spread::of(ratios).context("nothing was measured")?.median),
             ("guard_rss_mib", memory as f64 / f64::from(1 << 20)),
         ])
     }
