@@ -100,12 +100,13 @@ fn every_combination_of_facts_has_two_or_three_sentences() {
     let mut causes = std::collections::BTreeSet::new();
     for reason in [Released, Expired, Reclaimed, Revoked, Unclaimed, Preempted] {
         for reported in (0..).map_while(|number| Reported::try_from(number).ok()) {
-            for flags in 0..8 {
+            for flags in 0..16 {
                 let hold = term(reason, 25, |ending| {
                     ending.report = report(reported, "").filter(|_| reported != Reported::Unspecified);
                     ending.outage = outage().filter(|_| flags & 1 != 0);
                     ending.yield_request = (flags & 2 != 0).then(Box::default);
                     ending.incomplete = flags & 4 != 0;
+                    ending.process_died = reason == Expired && flags & 8 != 0;
                 });
                 for usage in LeaseUse::ALL {
                     let explanation = asked(hold.clone(), |question| question.usage = usage);

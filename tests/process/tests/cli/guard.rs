@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
+use prost_types::Timestamp;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tenure_tests::{Cluster, Settings, Tool, binaries, releases, v1::ending::Cause, wait::HANG_TIMEOUT};
@@ -116,9 +117,10 @@ async fn killed_node_is_gone_at_once_and_counted() -> anyhow::Result<()> {
     let watched = nodes.line("a node that is gone", gone).await?;
     let listed: Value = serde_json::from_str(&tenure(&cluster, "nodes -o json")?.ended().await?.exited(0)?.out)?;
     let why: Value = serde_json::from_str(&tenure(&cluster, "why nodes/web -o json")?.ended().await?.exited(0)?.out)?;
+    let time = |value: &Value| anyhow::Ok(value.as_str().context("no time")?.parse::<Timestamp>()?.seconds);
     for since in [&watched["since"], &listed["nodes"][0]["since"]] {
-        let second = |time: &Value| time.as_str().map(|time| time[..19].to_owned());
-        ensure!(since.is_string() && second(since) == second(&why["hold"]["endTime"]), "{since} in {why}");
+        // `since` is rounded to the second.
+        ensure!(time(since)?.abs_diff(time(&why["hold"]["endTime"])?) <= 1, "{since} in {why}");
     }
     let history = tenure(&cluster, "history nodes/web")?.ended().await?.exited(0)?.out;
     ensure!(history.contains("EXPIRED") && history.contains("the process died"), "{history}");

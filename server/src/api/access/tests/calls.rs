@@ -52,8 +52,8 @@ async fn every_method_knows_its_callers() {
             assert!(answer(refused).await.is_err(), "{path} {refused:?}: the handshake fails");
         }
         let stranger = answer(Credentials::Certificate("user/nobody")).await;
-        // Everybody may ask about itself. A renewal is about tokens, and each of them is judged.
-        let about_itself = path.contains("AccessService") || path.ends_with("/Renew");
+        // Everybody may ask about itself. Renew and Abandon are checked for each item, and these have none.
+        let about_itself = path.contains("AccessService") || path.ends_with("/Renew") || path.ends_with("/Abandon");
         assert_eq!(stranger == Ok(Code::PermissionDenied), !about_itself, "{path}: {stranger:?}");
         let admin = answer(Credentials::Certificate("user/admin")).await.expect("connected");
         assert!(!matches!(admin, Code::Unauthenticated | Code::PermissionDenied), "{path}: {admin:?}");
