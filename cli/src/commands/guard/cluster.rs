@@ -23,7 +23,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of leases that one message names.
 const MAX_NAMED: usize = 3;
 
-/// What became of a request.
+/// The result of trying to end a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fate {
     Ended,

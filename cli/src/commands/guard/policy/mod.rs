@@ -52,7 +52,7 @@ struct Process {
     /// The only connection whose requests and exit count.
     newest: ConnectionId,
     open: BTreeSet<ConnectionId>,
-    /// When a connection was last closed.
+    /// The time at which a connection was last closed.
     closed_at: Duration,
     has_exited: bool,
     requests: BTreeMap<String, Request>,

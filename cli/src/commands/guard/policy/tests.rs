@@ -107,7 +107,7 @@ fn limits_count_requests_until_they_are_finished() {
     assert_eq!(policy.add("q", 2, request("e", "e")), Ok(()));
 }
 
-/// What has really happened to a connection.
+/// The real state of a connection, against which the policy is checked.
 #[derive(Debug)]
 struct Truth {
     process: String,
