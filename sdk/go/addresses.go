@@ -71,12 +71,12 @@ func (a *addresses) lookUp(host string, done chan<- struct{}) {
 	}
 }
 
-// get returns the addresses for a new connection.
-func (a *addresses) get(ctx context.Context) ([]netip.Addr, error) {
+// get returns the addresses for a new connection, whose call has this much time left.
+func (a *addresses) get(ctx context.Context, left time.Duration) ([]netip.Addr, error) {
 	done, age := a.refresh()
 	if a.count() > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, lookupPatience-age)
+		ctx, cancel = context.WithTimeout(ctx, min(lookupPatience, maxBackoff(left))-age)
 		defer cancel()
 	}
 	select {

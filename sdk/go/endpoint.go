@@ -15,12 +15,8 @@ import (
 	"time"
 )
 
-const (
-	// connectTimeout does not bound a TLS handshake, which may take as long as its attempt.
-	connectTimeout = 5 * time.Second
-	// connectStagger is the time after which the next address of a name is tried beside one that does not answer.
-	connectStagger = 250 * time.Millisecond
-)
+// connectTimeout does not bound a TLS handshake, which may take as long as its attempt.
+const connectTimeout = 5 * time.Second
 
 // endpoint is one URL, with the addresses of its host.
 type endpoint struct {
@@ -44,6 +40,8 @@ type route struct {
 	isRenewal bool
 	// leads is set if the client shall move to the replica when that answers.
 	leads bool
+	// left is the time that a renewal had left when it was first sent. It is 0 for other calls.
+	left time.Duration
 	// pace is told of the first message, unless it is nil.
 	pace *pace
 	// ctx ends with the attempt. The context that net/http gives to a dial does not.
@@ -84,7 +82,7 @@ func (t *transport) newEndpoint(address url.URL) *endpoint {
 func (t *transport) dial(used *route, e *endpoint, host, port string) (net.Conn, error) {
 	connecting, cancel := context.WithTimeout(used.ctx, connectTimeout)
 	defer cancel()
-	conn, err := e.connect(connecting, port)
+	conn, err := e.connect(connecting, port, cmp.Or(used.left, noTime))
 	if err != nil {
 		return nil, err
 	}
@@ -106,9 +104,9 @@ func (t *transport) dial(used *route, e *endpoint, host, port string) (net.Conn,
 	return &checkedConn{Conn: secured}, nil
 }
 
-// connect returns a connection to the first address that accepts one.
-func (e *endpoint) connect(ctx context.Context, port string) (net.Conn, error) {
-	untried, err := e.addresses.get(ctx)
+// connect returns a connection to the first address that accepts one. With little time left, it waits less for each.
+func (e *endpoint) connect(ctx context.Context, port string, left time.Duration) (net.Conn, error) {
+	untried, err := e.addresses.get(ctx, left)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +140,7 @@ func (e *endpoint) connect(ctx context.Context, port string) (net.Conn, error) {
 				return result.conn, nil
 			}
 			err, pending = cmp.Or(err, result.err), pending-1
-		case <-time.After(connectStagger):
+		case <-time.After(nextAddressDelay(left)):
 		}
 	}
 	return nil, err

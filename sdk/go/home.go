@@ -103,7 +103,7 @@ func (t *transport) answers(e *endpoint, used *route) bool {
 func (e *endpoint) timeToConnect() time.Duration {
 	ctx, cancel := context.WithTimeout(context.Background(), sampleTimeout)
 	defer cancel()
-	known, err := e.addresses.get(ctx)
+	known, err := e.addresses.get(ctx, noTime)
 	if err != nil {
 		return noTime
 	}

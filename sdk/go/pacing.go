@@ -22,7 +22,23 @@ const (
 	usualHedges     = 2
 	maxHedges       = 10
 	minHedgeSpacing = 100 * time.Millisecond
+	// The delays that follow from the time that a lease has left stay within these bounds.
+	minUrgentDelay = 10 * time.Millisecond
+	maxUrgentDelay = 250 * time.Millisecond
 )
+
+// maxBackoff returns the longest wait for a retry or for the name server, if a renewal began with this much time left.
+func maxBackoff(left time.Duration) time.Duration {
+	return min(max(left/10, minUrgentDelay), maxUrgentDelay)
+}
+
+// nextAddressDelay returns the time after which the next address of a name is tried beside one that does not respond.
+func nextAddressDelay(left time.Duration) time.Duration {
+	return min(max(left/4, minUrgentDelay), maxUrgentDelay)
+}
+
+// isRenewalSlow tells whether a response time suggests a busy cluster, which dense hedges would only load further.
+func isRenewalSlow(took, interval time.Duration) bool { return took > min(fastRenewal, interval) }
 
 // hedgeDelays returns the times of the hedges of a renewal, counted from its first attempt.
 func hedgeDelays(interval, left time.Duration, isDense bool) (dense []time.Duration) {

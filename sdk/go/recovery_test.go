@@ -21,6 +21,19 @@ func TestHedgesAreThoseOfTheVectors(t *testing.T) {
 	}
 }
 
+func TestUrgentDelaysAreThoseOfTheVectors(t *testing.T) {
+	for _, c := range cases(t, "recovery.json", "urgency") {
+		equal(t, maxBackoff(millis(c["left_ms"])), millis(c["backoff_ms"]))
+		equal(t, nextAddressDelay(millis(c["left_ms"])), millis(c["next_address_ms"]))
+	}
+}
+
+func TestSlowRenewalsAreThoseOfTheVectors(t *testing.T) {
+	for _, c := range cases(t, "recovery.json", "slow") {
+		equal(t, isRenewalSlow(millis(c["took_ms"]), millis(c["interval_ms"])), c["slow"] == true)
+	}
+}
+
 func TestReleaseHedgesAreThoseOfTheVectors(t *testing.T) {
 	for _, c := range cases(t, "recovery.json", "releases") {
 		var want []time.Duration

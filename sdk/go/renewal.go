@@ -8,9 +8,6 @@ import (
 	"time"
 )
 
-// maxRetryPause is the longest time between the sending of an attempt that fails at once and that of the next.
-const maxRetryPause = 250 * time.Millisecond
-
 // errOvertaken ends the attempts of a call that another attempt has won. It says nothing about their replicas.
 var errOvertaken = errors.New("another attempt was answered first")
 
@@ -21,8 +18,11 @@ type renewal struct {
 	items     []object
 	// hedges has the times at which further lanes begin.
 	hedges []time.Duration
-	pause  time.Duration
-	lanes  []*lane
+	// interval and firstLeft are the shortest renewal interval of the holds, and their shortest time left at the start.
+	interval, firstLeft time.Duration
+	// pause is the longest time between the sending of an attempt that fails at once and that of the next.
+	pause time.Duration
+	lanes []*lane
 	// ended gets each lane whose attempt has ended.
 	ended chan *lane
 	// unreachable has the endpoints whose last attempt could not connect.
@@ -51,7 +51,8 @@ func newRenewal(t *transport, holds []*hold, items []object, at time.Duration) *
 		hedges[i] += at
 	}
 	return &renewal{
-		transport: t, holds: holds, items: items, hedges: hedges, pause: min(interval/10, maxRetryPause),
+		transport: t, holds: holds, items: items, hedges: hedges,
+		interval: interval, firstLeft: left, pause: min(interval/10, maxBackoff(left)),
 		lanes: []*lane{{}}, ended: make(chan *lane), unreachable: map[*endpoint]bool{},
 	}
 }
@@ -81,7 +82,7 @@ func (r *renewal) run() *lane {
 		case l := <-r.ended:
 			if l.failure == nil {
 				cancel(errOvertaken)
-				r.transport.latency.wasRenewalSlow.Store(now()-l.sent > fastRenewal)
+				r.transport.latency.wasRenewalSlow.Store(isRenewalSlow(now()-l.sent, r.interval))
 				return l
 			}
 			r.noteFailure(l.failure)
@@ -154,7 +155,7 @@ func (r *renewal) send(ctx context.Context, l *lane, timeout time.Duration) {
 			t.pool.drop(l.endpoint)
 		}
 	}
-	l.route = &route{isRenewal: true, leads: l.endpoint != t.current()}
+	l.route = &route{isRenewal: true, leads: l.endpoint != t.current(), left: r.firstLeft}
 	l.sent, l.due = now(), unanswered
 	go func() {
 		_, l.failure = t.attempt(ctx, l.endpoint, l.route, renewCall(r.items, &l.results), timeout)

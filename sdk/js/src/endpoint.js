@@ -4,6 +4,7 @@ import https from 'node:https';
 import { connect, isIP } from 'node:net';
 import { Connection } from './connection.js';
 import { nameOf } from './names.js';
+import { maxBackoff, nextAddressDelay } from './pacing.js';
 
 /** @typedef {import('./names.js').Address} Address */
 /** @typedef {import('./connection.js').Agent} Agent */
@@ -61,12 +62,15 @@ export class Endpoint {
     this.#context = context;
   }
 
-  /** Returns a connection whose socket its first request makes. */
-  newConnection() {
-    const options = { ...AGENT_OPTIONS, secureContext: this.#context, lookup: this.#lookup.bind(this) };
+  /** Returns a connection whose socket its first request makes. With little time left, it waits less for an address. */
+  newConnection(leftMs = Infinity) {
+    const options = { ...AGENT_OPTIONS, secureContext: this.#context, lookup: this.#lookup.bind(this, leftMs) };
     const dialer = this.#dialer ?? new this.#protocol.Agent(options);
     this.#dialer = dialer;
-    return new Connection(this, dialer, new this.#protocol.Agent(options));
+    // With enough time left, the default of the process applies, which the program may have chosen.
+    const delay = nextAddressDelay(leftMs);
+    const urgency = delay < nextAddressDelay(Infinity) ? { autoSelectFamilyAttemptTimeout: delay } : {};
+    return new Connection(this, dialer, new this.#protocol.Agent({ ...options, ...urgency }));
   }
 
   /** @param {Connection} connection */
@@ -118,7 +122,7 @@ export class Endpoint {
   timeToConnect(timeout) {
     const host = this.#inOrder()[0]?.address ?? this.#url.hostname.replace(/^\[|\]$/g, '');
     const port = Number(this.#url.port) || (this.#protocol === https ? 443 : 80);
-    const socket = connect({ host, port, timeout, lookup: this.#lookup.bind(this) }).unref();
+    const socket = connect({ host, port, timeout, lookup: this.#lookup.bind(this, Infinity) }).unref();
     const begun = performance.now();
     return new Promise((resolve) => {
       socket.on('connect', () => resolve(performance.now() - begun));
@@ -131,13 +135,14 @@ export class Endpoint {
   }
 
   /**
-   * Stands in for `dns.lookup`. Node.js tries the next address when one accepts no connection within 250 ms.
+   * Stands in for `dns.lookup`. Node.js tries the next address when one accepts no connection in time.
+   * @param {number} leftMs
    * @param {string} _host
    * @param {{ all?: boolean }} options
    * @param {(error: Error | null, addresses?: Address[] | string, family?: number) => void} callback
    */
-  #lookup(_host, { all }, callback) {
-    this.#name?.resolve().then((found) => {
+  #lookup(leftMs, _host, { all }, callback) {
+    this.#name?.resolve(maxBackoff(leftMs)).then((found) => {
       const addresses = this.#inOrder(found);
       if (all) callback(null, addresses);
       else callback(null, addresses[0].address, addresses[0].family);

@@ -47,11 +47,13 @@ class Name {
 
   /**
    * Returns the addresses for a new connection. There is at least one.
+   * @param {number} maxWaitMs A further limit on the wait for the name server, if addresses are known.
    * @returns {Promise<Address[]>}
    */
-  async resolve() {
+  async resolve(maxWaitMs) {
     const lookup = this.refresh();
-    const patience = this.known.length > 0 ? [setTimeout(HEAD_START_MS, null, { ref: false })] : [];
+    const headStart = Math.min(HEAD_START_MS, maxWaitMs);
+    const patience = this.known.length > 0 ? [setTimeout(headStart, null, { ref: false })] : [];
     const error = await Promise.race([lookup, ...patience]);
     if (this.known.length === 0) throw error ?? new Error(`the name ${this.#host} has no address`);
     return this.known;

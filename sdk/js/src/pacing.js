@@ -11,10 +11,38 @@ export const SHORT_TIMEOUT_MS = 1000;
 /** New streams begin with short attempts too, for this long after such a break or until a slow response. */
 const SHORT_PERIOD_MS = 30_000;
 /** Behind one address, a renewal gets more hedges if the previous one was answered within this time. */
-export const FAST_RENEWAL_MS = 1000;
+const FAST_RENEWAL_MS = 1000;
 export const USUAL_HEDGES = 2;
 const MAX_HEDGES = 10;
 const MIN_HEDGE_SPACING_MS = 100;
+/** The delays that follow from the time that a lease has left stay within these bounds. */
+const MIN_URGENT_DELAY_MS = 10;
+const MAX_URGENT_DELAY_MS = 250;
+
+/**
+ * Returns the longest wait for a retry or for the name server.
+ * @param {number} left The time that a renewal had left when it was first sent.
+ */
+export function maxBackoff(left) {
+  return Math.min(Math.max(left / 10, MIN_URGENT_DELAY_MS), MAX_URGENT_DELAY_MS);
+}
+
+/**
+ * Returns the whole milliseconds after which the next address of a name is tried, if one does not respond.
+ * @param {number} left The time that a renewal had left when it was first sent.
+ */
+export function nextAddressDelay(left) {
+  return Math.min(Math.max(Math.floor(left / 4), MIN_URGENT_DELAY_MS), MAX_URGENT_DELAY_MS);
+}
+
+/**
+ * Tells whether a response time suggests a busy cluster, which dense hedges would only load further.
+ * @param {number} took
+ * @param {number} interval
+ */
+export function isRenewalSlow(took, interval) {
+  return took > Math.min(FAST_RENEWAL_MS, interval);
+}
 
 /**
  * Returns the times of the hedges of a renewal, counted from its first attempt.

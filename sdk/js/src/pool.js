@@ -29,12 +29,12 @@ export class Pool {
   /**
    * Returns an idle connection, or one that is still to be made.
    * @param {Endpoint} endpoint
-   * @param {boolean} [mayTakeReserved]
+   * @param {{ mayTakeReserved?: boolean, leftMs?: number }} call
    */
-  take(endpoint, mayTakeReserved) {
+  take(endpoint, { mayTakeReserved, leftMs }) {
     endpoint.readCertificates();
     const isOpen = this.reserved === endpoint && (this.#idle.length > 1 || this.holds === 0 || mayTakeReserved);
-    return (isOpen && this.#idle.pop()) || endpoint.newConnection();
+    return (isOpen && this.#idle.pop()) || endpoint.newConnection(leftMs);
   }
 
   /**

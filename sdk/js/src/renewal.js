@@ -2,10 +2,7 @@
 import { setMaxListeners } from 'node:events';
 import { MAX_SLEEP_MS, now } from './clock.js';
 import { TenureError } from './errors.js';
-import { FAST_RENEWAL_MS, hedgeDelays, isFallbackDue, USUAL_HEDGES } from './pacing.js';
-
-/** The longest time between the sending of an attempt that fails at once and that of the next. */
-const MAX_RETRY_PAUSE_MS = 250;
+import { hedgeDelays, isFallbackDue, isRenewalSlow, maxBackoff, USUAL_HEDGES } from './pacing.js';
 
 /** @typedef {import('./endpoint.js').Endpoint} Endpoint */
 /** @typedef {import('./hold.js').Hold} Hold */
@@ -26,6 +23,8 @@ export class Renewal {
   #onAnswer;
   /** The times at which further lanes begin. */
   #hedges;
+  #interval;
+  /** The longest time between the sending of an attempt that fails at once and that of the next. */
   #pause;
   /** @type {Lane[]} */
   #lanes = [{ sent: 0, due: -Infinity }];
@@ -47,11 +46,12 @@ export class Renewal {
     const left = Math.min(...holds.map((hold) => hold.remaining(at)));
     this.#transport = transport;
     this.#holds = holds;
-    this.#call = { ...call, signal: this.#ended.signal, isBackground: true };
+    this.#call = { ...call, signal: this.#ended.signal, isBackground: true, leftMs: left };
     this.#onAnswer = onAnswer;
     this.#hedges = hedgeDelays(interval, left, transport.hedgesDensely).map((delay) => at + delay);
     setMaxListeners(0, this.#ended.signal);
-    this.#pause = Math.min(interval / 10, MAX_RETRY_PAUSE_MS);
+    this.#interval = interval;
+    this.#pause = Math.min(interval / 10, maxBackoff(left));
   }
 
   /** Sends the attempts that are due, and goes on by itself. */
@@ -107,7 +107,7 @@ export class Renewal {
         if (this.#ended.signal.aborted) return;
         if (leads) order.follow(endpoint);
         for (const { route } of this.#lanes) if (route) route.isDetached = true;
-        this.#transport.latency.wasRenewalSlow = now() - lane.sent > FAST_RENEWAL_MS;
+        this.#transport.latency.wasRenewalSlow = isRenewalSlow(now() - lane.sent, this.#interval);
         this.#onAnswer({ sent: lane.sent, results });
         break;
       }

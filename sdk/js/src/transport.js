@@ -50,6 +50,7 @@ const misconfigured = new WeakMap();
  * @property {number} [retryUntil] The time before which a call that has had an answer is not given up.
  * @property {boolean} [isBackground] True if its attempts do not keep the process alive.
  * @property {boolean} [mayTakeReserved] True if it may take the connection that is reserved for renewals.
+ * @property {number} [leftMs] The time that a renewal had left when it was first sent.
  * @property {number} [deadline] The time at which the call is given up, in place of the timeout of the client.
  * @property {boolean} [overwrites] True forbids a retry after a silence, because a late copy could undo a later write.
  * @property {boolean} [isRelease] True allows hedges behind one address.
@@ -366,7 +367,7 @@ export class Transport {
     if (call.report) headers['Tenure-Report'] = call.report;
     if (token) headers.Authorization = `Bearer ${token}`;
     const { endpoint, isFresh } = route;
-    route.connection = isFresh ? endpoint.newConnection() : this.pool.take(endpoint, call.mayTakeReserved);
+    route.connection = isFresh ? endpoint.newConnection() : this.pool.take(endpoint, call);
     return endpoint.send(route.connection, call.path(), headers, JSON.stringify(call.body));
   }
 }

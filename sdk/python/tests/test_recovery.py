@@ -13,7 +13,16 @@ from support import SDK, TIMEOUT
 
 import tenure
 from tenure._core.clock import Instant
-from tenure._core.pacing import Contact, Latency, hedge_delays, is_fallback_due, release_hedges
+from tenure._core.pacing import (
+    Contact,
+    Latency,
+    hedge_delays,
+    is_fallback_due,
+    is_renewal_slow,
+    max_backoff,
+    next_address_delay,
+    release_hedges,
+)
 
 VECTORS = json.loads((SDK / "../../sdk-tests/recovery.json").read_text())
 VERSION = re.search(r'(?m)^version = "(.*)"', (SDK / "pyproject.toml").read_text())[1]
@@ -50,6 +59,17 @@ def mock(respond):
 def test_hedges_are_those_of_the_vectors(case):
     delays = hedge_delays(case["interval_ms"] / 1000, case["left_ms"] / 1000, is_dense=case["dense"])
     assert [{"after_ms": round(delay * 1000)} for delay in delays] == case["delays"]
+
+
+@pytest.mark.parametrize("case", VECTORS["urgency"])
+def test_urgent_delays_are_those_of_the_vectors(case):
+    assert round(max_backoff(case["left_ms"] / 1000) * 1000) == case["backoff_ms"]
+    assert round(next_address_delay(case["left_ms"] / 1000) * 1000) == case["next_address_ms"]
+
+
+@pytest.mark.parametrize("case", VECTORS["slow"])
+def test_slow_renewals_are_those_of_the_vectors(case):
+    assert is_renewal_slow(case["took_ms"] / 1000, case["interval_ms"] / 1000) == case["slow"]
 
 
 @pytest.mark.parametrize("case", VECTORS["releases"])

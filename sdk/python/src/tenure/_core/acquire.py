@@ -260,7 +260,8 @@ async def claim(session: Session, spec: Spec, tokens: list[int]) -> tuple[Instan
     interval = min(spec.terms.duration, CLAIM_TIMEOUT) / 4
     while time_left() > 0:
         delays = claim_hedges(interval, is_dense=session.hedges_densely)
-        sent, answer = await HedgedRequest(session, renewal(items), time_left).send(interval, delays)
+        request = HedgedRequest(session, renewal(items), time_left, spec.terms.duration)
+        sent, answer = await request.send(interval, delays)
         results = results_of(answer, items)
         if not _is_late(spec.terms, sent) or all("lost" in result for result in results):
             return sent, results

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import math
 import os
 import random
 import socket
@@ -15,12 +16,11 @@ from typing import Any, NamedTuple
 
 from . import clock
 from .descriptors import Purpose
+from .pacing import max_backoff, next_address_delay
 from .runtime import Runtime, keep
 
 # All durations are seconds. A new connection waits this long for the name server if older addresses are known.
 LOOKUP_GRACE = 0.1
-# The time after which the next address is tried beside one that is silent, as in RFC 8305.
-CONNECT_STAGGER = 0.25
 CONNECT_TIMEOUT = 5.0
 
 
@@ -75,10 +75,10 @@ class Addresses:
         """Prefers this address to all others."""
         self.known = sorted(self.known, key=lambda other: other != address)
 
-    async def connect(self, purpose: Purpose, choose: Choice) -> tuple[socket.socket, Address]:
+    async def connect(self, purpose: Purpose, choose: Choice, lease_left: float) -> tuple[socket.socket, Address]:
         """Returns a socket that is connected to the first address that accepts. Raises OSError."""
         if self._is_name:
-            await self.refresh()
+            await self.refresh(lease_left)
         untried = choose(list(self.known))
         attempts: dict[asyncio.Task[None], tuple[socket.socket, Address]] = {}
         error: BaseException = OSError(f"the name {self._host} has no address")
@@ -93,7 +93,7 @@ class Addresses:
                         error = refusal
                         continue
                     attempts[task] = opened, address
-                timeout = CONNECT_STAGGER if untried else CONNECT_TIMEOUT
+                timeout = next_address_delay(lease_left) if untried else CONNECT_TIMEOUT
                 done, _ = await asyncio.wait(attempts, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
                 if not (done or untried):
                     raise TimeoutError(f"no connection was made within {CONNECT_TIMEOUT:g} s")
@@ -109,13 +109,13 @@ class Addresses:
                 self.failed(address)
                 _abandon(task, loser)
 
-    async def refresh(self) -> None:
+    async def refresh(self, lease_left: float = math.inf) -> None:
         """Looks the name up, and waits only briefly if older addresses are known. Raises OSError."""
         now = asyncio.get_running_loop().time()
         if self._lookup is None or self._lookup.done():
             self._lookup, self._grace_ends = keep(asyncio.create_task(self._look_up()), self._tasks), now + LOOKUP_GRACE
-        lookup = self._lookup
-        await asyncio.wait([lookup], timeout=max(self._grace_ends - now, 0) if self.known else None)
+        lookup, grace = self._lookup, min(max(self._grace_ends - now, 0), max_backoff(lease_left))
+        await asyncio.wait([lookup], timeout=grace if self.known else None)
         if not self.known:
             lookup.result()
 

@@ -6,6 +6,7 @@ Invariant: no attempt is given up for its silence while an answer helps, and eac
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -18,12 +19,9 @@ from .addresses import Address
 from .clock import MAX_SLEEP, Instant
 from .descriptors import Purpose
 from .http import Endpoint, Exchange, Request
-from .pacing import USUAL_HEDGES, is_fallback_due
+from .pacing import USUAL_HEDGES, is_fallback_due, max_backoff
 from .runtime import keep
 from .transport import MIN_BACKOFF, WARNING_DELAY, Transport
-
-# The seconds within which an attempt that has failed is replaced.
-MAX_BACKOFF = 0.25
 
 
 class _Attempt(NamedTuple):
@@ -33,10 +31,16 @@ class _Attempt(NamedTuple):
 
 
 class HedgedRequest:
-    """A request that may be repeated. `time_left` returns the seconds for which an answer still helps."""
+    """A request that may be repeated. `time_left` returns the seconds for which an answer still helps.
 
-    def __init__(self, transport: Transport, request: Request, time_left: Callable[[], float]) -> None:
+    `lease_left` is the time that its most urgent lease has left now. With little of it, the request waits less.
+    """
+
+    def __init__(
+        self, transport: Transport, request: Request, time_left: Callable[[], float], lease_left: float = math.inf
+    ) -> None:
         self._transport, self._request, self._time_left = transport, request, time_left
+        self._lease_left = lease_left
         self._begun = clock.now()
         # The open attempts, with the oldest first.
         self._open: dict[asyncio.Task[Json], _Attempt] = {}
@@ -116,7 +120,8 @@ class HedgedRequest:
             return sorted(addresses, key=silent.count)
 
         purpose = Purpose.HEDGE if self._open else Purpose.RENEWAL
-        attempt = _Attempt(Exchange(endpoint, purpose, others_first if silent else None), clock.now(), bool(fallback))
+        exchange = Exchange(endpoint, purpose, others_first if silent else None, lease_left=self._lease_left)
+        attempt = _Attempt(exchange, clock.now(), bool(fallback))
         self._open[keep(asyncio.create_task(self._answer(attempt.exchange, timeout)), set())] = attempt
 
     async def _answer(self, exchange: Exchange, timeout: float) -> Json:
@@ -149,7 +154,7 @@ class HedgedRequest:
         if is_fallback:
             return
         pause = random.SystemRandom().uniform(self._backoff / 2, self._backoff)
-        self._backoff = min(self._backoff * 2, MAX_BACKOFF)
+        self._backoff = min(self._backoff * 2, max_backoff(self._lease_left))
         self._due = sorted([*self._due, clock.since(self._begun) + pause])
         if clock.since(self._begun) >= WARNING_DELAY:
             self._transport.warn("An attempt has failed, and the call is tried again: %s", error)

@@ -71,10 +71,12 @@ class Endpoint:
         timer.cancel()
         return connection
 
-    async def connect(self, purpose: Purpose, choose: Choice, chosen: Callable[[Address], None]) -> Connection:
+    async def connect(
+        self, purpose: Purpose, choose: Choice, chosen: Callable[[Address], None], lease_left: float
+    ) -> Connection:
         """Returns a new connection. `chosen` learns its address before the handshake, which may fail or hang."""
         tls = self.settings.tls.context() if self._is_secure else None
-        opened, address = await self.addresses.connect(purpose, choose)
+        opened, address = await self.addresses.connect(purpose, choose, lease_left)
         chosen(address)
         # Only the timeout of the attempt ends a handshake.
         secure: Json = {"ssl": tls, "server_hostname": self.parts.hostname, "ssl_handshake_timeout": math.inf}
@@ -102,14 +104,21 @@ class Endpoint:
 class Exchange:
     """One request and its response, which has a message on each line. Its owner must close it.
 
-    With `choose` it takes a new connection. A stream leaves `kept` unused connections to the renewals.
+    With `choose` it takes a new connection. A stream leaves `kept` unused connections to the renewals. `lease_left`
+    is the time that a renewal had left when it was first sent.
     """
 
     def __init__(
-        self, endpoint: Endpoint, purpose: Purpose = Purpose.CALL, choose: Choice | None = None, kept: int = 0
+        self,
+        endpoint: Endpoint,
+        purpose: Purpose = Purpose.CALL,
+        choose: Choice | None = None,
+        kept: int = 0,
+        *,
+        lease_left: float = math.inf,
     ) -> None:
         self.endpoint = endpoint
-        self._purpose, self._choose, self._kept = purpose, choose, kept
+        self._purpose, self._choose, self._kept, self._lease_left = purpose, choose, kept, lease_left
         self.address: Address | None = None
         self.sent = self._was_used = False
         self._connection: Connection | None = None
@@ -181,8 +190,8 @@ class Exchange:
             lines.append(f"Authorization: Bearer {token}")
         elif authorization := self.endpoint.settings.authorizations.get(self.endpoint.url):
             lines.append(f"Authorization: {authorization}")
-        unused = self._unused()
-        self._connection = unused or await self.endpoint.connect(self._purpose, self._choose or list, self._goes_to)
+        unused, choose = self._unused(), self._choose or list
+        self._connection = unused or await self.endpoint.connect(self._purpose, choose, self._goes_to, self._lease_left)
         reader, writer, self.address = self._connection
         self.sent, self._was_used = True, unused is not None
         writer.write("\r\n".join([*lines, "", ""]).encode() + body)

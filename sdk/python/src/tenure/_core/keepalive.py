@@ -16,7 +16,7 @@ from .clock import MAX_SLEEP, Instant
 from .hedging import HedgedRequest
 from .hold import Hold
 from .http import Request
-from .pacing import FAST_RENEWAL, hedge_delays
+from .pacing import hedge_delays, is_renewal_slow
 from .runtime import Runtime, keep
 from .transport import Call, Transport
 
@@ -168,8 +168,8 @@ class Keepalive:
         # One hold that lasts is enough to wait for the answer.
         lasting = sorted(holds, key=Hold.remaining)
         interval, latency = min(hold.terms.renew_every for hold in holds), self._transport.latency
-        is_dense = self._transport.hedges_densely
-        delays = hedge_delays(interval, lasting[0].remaining(), is_dense=is_dense)
+        least_left = lasting[0].remaining()
+        delays = hedge_delays(interval, least_left, is_dense=self._transport.hedges_densely)
 
         def time_left() -> float:
             while lasting and not lasting[-1].remaining():
@@ -182,10 +182,10 @@ class Keepalive:
                 hold.last_error = trouble
                 hold.reporter.note_error(trouble)
 
-        request = HedgedRequest(self._transport, renewal(items), time_left)
+        request = HedgedRequest(self._transport, renewal(items), time_left, least_left)
         try:
             sent, answer = await request.send(interval, delays, note_trouble)
-            latency.was_renewal_slow = clock.since(sent) > FAST_RENEWAL
+            latency.was_renewal_slow = is_renewal_slow(clock.since(sent), interval)
             results = results_of(answer, items)
         except Exception as error:
             # Nobody misses the answer about a hold that was released meanwhile.

@@ -18,8 +18,26 @@ USUAL_HEDGES = 2
 MAX_HEDGES = 10
 CLAIM_HEDGES = 6
 MIN_HEDGE_SPACING = 0.1
+# The delays that follow from the time that a lease has left stay within these bounds.
+MIN_URGENT_DELAY = 0.01
+MAX_URGENT_DELAY = 0.25
 CONTACT_AFTER_RESPONSE = 12.0
 CONTACT_AFTER_FAILURE = 5.0
+
+
+def max_backoff(left: float) -> float:
+    """Returns the longest wait for a retry or for the name server, if a renewal began with this much time left."""
+    return min(max(left / 10, MIN_URGENT_DELAY), MAX_URGENT_DELAY)
+
+
+def next_address_delay(left: float) -> float:
+    """Returns the time after which the next address of a name is tried beside one that is silent, as in RFC 8305."""
+    return min(max(left / 4, MIN_URGENT_DELAY), MAX_URGENT_DELAY)
+
+
+def is_renewal_slow(took: float, interval: float) -> bool:
+    """Tells whether a response time suggests a busy cluster, which dense hedges would only load further."""
+    return took > min(FAST_RENEWAL, interval)
 
 
 def hedge_delays(interval: float, left: float, *, is_dense: bool) -> list[float]:

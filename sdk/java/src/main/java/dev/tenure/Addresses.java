@@ -92,14 +92,15 @@ final class Addresses {
         failure = null;
     }
 
-    /** Returns the addresses for a new connection. */
-    List<InetAddress> get(Cutoff cutoff) throws IOException, InterruptedException {
+    /** Returns the addresses for a new connection, whose call has this much time left. */
+    List<InetAddress> get(Cutoff cutoff, long left) throws IOException, InterruptedException {
         var done = new CountDownLatch(1);
         long patience;
         synchronized (this) {
             refresh();
             lookup.thenRun(done::countDown);
-            patience = known.isEmpty() ? Transport.ATTEMPT_TIMEOUT : begun + LOOKUP_PATIENCE - Clock.now();
+            long brief = Math.min(LOOKUP_PATIENCE, Pace.maxBackoff(left));
+            patience = known.isEmpty() ? Transport.ATTEMPT_TIMEOUT : begun + brief - Clock.now();
         }
         cutoff.guard(done::countDown);
         done.await(patience, TimeUnit.NANOSECONDS);

@@ -147,7 +147,7 @@ final class Attempt implements AutoCloseable {
     private void send(byte[] request) throws IOException, InterruptedException {
         Connection opened = call.transport.pool.take(endpoint, call.mayTakeReserved);
         if (opened == null) {
-            SocketChannel channel = new Dial(endpoint.addresses, endpoint.url.port()).connect(cutoff);
+            SocketChannel channel = new Dial(endpoint.addresses, endpoint.url.port(), call.left).connect(cutoff);
             address = channel.socket().getInetAddress();
             cutoff.guard(channel);
             opened = endpoint.open(channel);

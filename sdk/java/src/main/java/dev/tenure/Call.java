@@ -27,6 +27,8 @@ final class Call implements AutoCloseable {
     long timeout;
     /** The time for one replica in the first round. */
     long attemptTimeout;
+    /** The time that a renewal had left when it was first sent. */
+    long left = Long.MAX_VALUE;
     /** The longest time between two messages. Only streams have one. */
     long maxSilence;
     /** The time before which a call that has had an answer is not given up. */

@@ -16,26 +16,27 @@ import java.util.Map;
 
 /** The way to a connection with the first address of a name that accepts one. */
 final class Dial {
-    /** The milliseconds after which the next address is tried beside one that does not answer. */
-    private static final long STAGGER_MILLIS = 250;
     /** The time to make a connection. A TLS handshake may take as long as its attempt. */
     private static final long TIMEOUT = 5 * Clock.SECOND;
     private static final String SILENT = "no address has accepted the connection in time";
 
     private final Addresses addresses;
     private final int port;
+    /** The time that the call has left. With little of it, each address gets less. */
+    private final long left;
     private final Map<SocketChannel, InetAddress> pending = new LinkedHashMap<>();
     private final long deadline = Clock.now() + TIMEOUT;
     private IOException failure;
 
-    Dial(Addresses addresses, int port) {
+    Dial(Addresses addresses, int port, long left) {
         this.addresses = addresses;
         this.port = port;
+        this.left = left;
     }
 
     /** Returns a channel that blocks. An interrupt closes it, which a plain socket would ignore. */
     SocketChannel connect(Cutoff cutoff) throws IOException, InterruptedException {
-        var untried = new ArrayDeque<>(addresses.get(cutoff));
+        var untried = new ArrayDeque<>(addresses.get(cutoff, left));
         try {
             SocketChannel winner = race(untried, cutoff);
             winner.configureBlocking(true);
@@ -58,7 +59,7 @@ final class Dial {
                 }
                 SocketChannel winner = finished();
                 if (winner == null && !pending.isEmpty()) {
-                    selector.select(key -> {}, STAGGER_MILLIS);
+                    selector.select(key -> {}, Pace.nextAddressDelay(left) / Clock.MILLISECOND);
                     winner = finished();
                 }
                 if (winner != null) {

@@ -32,10 +32,13 @@ final class Pace {
     }
 
     /** Behind one address, a renewal gets more hedges if the previous one was answered within this time. */
-    static final long FAST_RENEWAL = Clock.SECOND;
+    private static final long FAST_RENEWAL = Clock.SECOND;
     static final int USUAL_HEDGES = 2;
     private static final int MAX_HEDGES = 10;
     private static final long MIN_HEDGE_SPACING = 100 * Clock.MILLISECOND;
+    /** The delays that follow from the time that a lease has left stay within these bounds. */
+    private static final long MIN_URGENT_DELAY = 10 * Clock.MILLISECOND;
+    private static final long MAX_URGENT_DELAY = 250 * Clock.MILLISECOND;
     /** The attempt timeout doubles after this many silent attempts in a row. */
     private static final int SILENCES_UNTIL_SLOW = 3;
     /** Behind one address, a stream that had opened within this time reconnects with short attempts first. */
@@ -62,6 +65,21 @@ final class Pace {
     Pace(Latency latency, long requestTimeout) {
         this.latency = latency;
         usual = Math.min(requestTimeout / 3, Transport.ATTEMPT_TIMEOUT);
+    }
+
+    /** Returns the longest wait for a retry or for the name server, if a renewal began with this much time left. */
+    static long maxBackoff(long left) {
+        return Math.min(Math.max(left / 10, MIN_URGENT_DELAY), MAX_URGENT_DELAY);
+    }
+
+    /** Returns the time after which the next address of a name is tried beside one that does not respond. */
+    static long nextAddressDelay(long left) {
+        return Math.min(Math.max(left / 4, MIN_URGENT_DELAY), MAX_URGENT_DELAY);
+    }
+
+    /** Tells whether a response time suggests a busy cluster, which dense hedges would only load further. */
+    static boolean isRenewalSlow(long took, long interval) {
+        return took > Math.min(FAST_RENEWAL, interval);
     }
 
     /** Returns the times of the hedges of a renewal, counted from its first attempt. */

@@ -22,8 +22,6 @@ final class Renewal {
         private long due = Long.MIN_VALUE;
     }
 
-    /** The longest time between the sending of an attempt that fails at once and that of the next. */
-    private static final long MAX_RETRY_PAUSE = 250 * Clock.MILLISECOND;
     private static final long NEVER = Long.MAX_VALUE;
 
     private final Keeper keeper;
@@ -32,6 +30,8 @@ final class Renewal {
     private final Call call;
     /** The times at which further lanes begin. */
     private final Deque<Long> hedges;
+    private final long interval;
+    /** The longest time between the sending of an attempt that fails at once and that of the next. */
     private final long pause;
     private final List<Lane> lanes = new ArrayList<>(List.of(new Lane()));
     /** The endpoints whose last attempt could not connect. */
@@ -43,11 +43,12 @@ final class Renewal {
         this.transport = transport;
         this.holds = holds;
         call = Call.renew(transport, holds.stream().map(hold -> Map.of("token", hold.token)).toList(), () -> {});
-        long interval = holds.stream().mapToLong(hold -> hold.terms.renewEvery()).min().orElseThrow();
+        interval = holds.stream().mapToLong(hold -> hold.terms.renewEvery()).min().orElseThrow();
         long left = holds.stream().mapToLong(hold -> hold.remaining(at)).min().orElseThrow();
         boolean isDense = transport.hedgesDensely();
         hedges = new ArrayDeque<>(Pace.hedgeDelays(interval, left, isDense).stream().map(delay -> at + delay).toList());
-        pause = Math.min(interval / 10, MAX_RETRY_PAUSE);
+        pause = Math.min(interval / 10, Pace.maxBackoff(left));
+        call.left = left;
     }
 
     /** Sends the attempts that are due, and tells whether the renewal goes on. */
@@ -157,7 +158,7 @@ final class Renewal {
         if (ended) {
             return false;
         }
-        transport.latency.wasRenewalSlow = Clock.now() - lane.sent > Pace.FAST_RENEWAL;
+        transport.latency.wasRenewalSlow = Pace.isRenewalSlow(Clock.now() - lane.sent, interval);
         if (leads) {
             transport.follow(lane.attempt.endpoint);
         }

@@ -34,6 +34,20 @@ final class RecoveryTests {
         }
     }
 
+    public static void urgentDelaysAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("recovery.json", "urgency")) {
+            equal(Pace.maxBackoff(nanos(each, "left_ms")), nanos(each, "backoff_ms"));
+            equal(Pace.nextAddressDelay(nanos(each, "left_ms")), nanos(each, "next_address_ms"));
+        }
+    }
+
+    public static void slowRenewalsAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("recovery.json", "slow")) {
+            boolean isSlow = each.text("slow").equals("true");
+            equal(Pace.isRenewalSlow(nanos(each, "took_ms"), nanos(each, "interval_ms")), isSlow);
+        }
+    }
+
     public static void releaseHedgesAreThoseOfTheVectors() throws Exception {
         for (Json each : cases("recovery.json", "releases")) {
             equal(Pace.releaseHedges(nanos(each, "timeout_ms"), each.text("dense").equals("true")),
