@@ -14,7 +14,7 @@ from pathlib import Path
 ALL = "all"
 OWN_SDK_TESTS = "sdk-python sdk-go sdk-js sdk-java"
 # These steps use every SDK.
-SDK_USERS = "sdks elections election-faults guard released old-tests site guides compose chaos"
+SDK_USERS = "sdks elections election-faults guard released old-tests site guides compose chaos timed"
 SIMULATION = "simulation safety-bugs campaign bugs"
 # These steps use the harness in tests/process.
 PROCESS_TESTS = "test old-tests stored-data storage abuse bench kube kube-rs chaos operations upgrades tools timed"
@@ -48,7 +48,7 @@ RULES = {
     "lease/tests/*": "test safety-bugs bugs fuzz",
     "kube/tests/* lease/examples/*": "test",
     "client/examples/*": "test old-tests tools timed tutorial compose site guides",
-    "client/driver/* client/build-driver.sh": "sdks elections election-faults guard compose",
+    "client/driver/* client/build-driver.sh": "sdks elections election-faults guard compose timed",
     "examples/service/*": "example compose",
     "proto/*": f"{PROGRAMS} {SIMULATION} oldest-rust protos stubs",
     "lease/*": f"{PROGRAMS} {SIMULATION} oldest-rust model",
@@ -63,7 +63,8 @@ RULES = {
     "sdk/js/*": f"sdk-js {SDK_USERS}",
     "sdk/java/*": f"sdk-java {SDK_USERS}",
     "sdk-tests/behave.py sdk-tests/behaviour/scenes/*": "sdks",
-    "sdk-tests/election* sdk-tests/silent_node.py": "elections election-faults guard upgrades",
+    "sdk-tests/election* sdk-tests/silent_node.py": "elections election-faults guard upgrades timed",
+    "sdk-tests/short_leases.py": "timed",
     "sdk-tests/ending* sdk-tests/guard*": "elections guard upgrades",
     "sdk-tests/proxies.py": "elections election-faults web guides",
     "sdk-tests/*.json": f"test {OWN_SDK_TESTS} old-tests",

@@ -70,7 +70,7 @@ model       | compute |                                  | every state of the pr
 fuzz        | compute |                                  | every corpus of the fuzzer, and mutations of it
 clippy      | compute |                                  | the linter of Rust
 rustdoc     | compute |                                  | the documentation of the crates has no warning
-timed       | alone   |                                  | the process tests whose subject is time
+timed       | alone   | venv ip nft javac node           | the process tests whose subject is time, and short leases in every SDK
 readme      | last    | python3 ip                       | the first command of the README, built as users build it
 release     | last    | python3 ip                       | the same command with --release
 crates      | last    | ip                               | the packaged crates install without our lock file, and grant a lease
@@ -284,6 +284,7 @@ step_kube_rs() {
 step_timed() {
     local name outcome=0
     for name in cli cluster sdk operations; do built "$name" --ignored --test-threads 1 ::timed_ || outcome=1; done
+    timeout 900 sdk-tests/short_leases.py || outcome=1
     return "$outcome"
 }
 

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import json
+import ssl
 import subprocess
+import urllib.request
 
 from cluster import BIN_DIR, CALM, Cluster, Kind
+from waiting import NotYet
 
 
 class SecureCluster(Cluster):
@@ -18,6 +22,12 @@ class SecureCluster(Cluster):
         self.tenured(f"cert member --cluster test --name {self.host} 1 2 3")
         self.add_certificate(user)
         self.token = self.add_token(bearer, "token")
+        # The environment of a client with the certificate of `user`.
+        self.credentials = {
+            "TENURE_CA": str(self.secrets / "ca.pem"),
+            "TENURE_CERT": str(self.secrets / f"user-{user}.pem"),
+            "TENURE_KEY": str(self.secrets / f"user-{user}.key"),
+        }
         self.settings |= {
             "security.cluster": "test",
             "security.ca": self.secrets / "ca.pem",
@@ -25,6 +35,18 @@ class SecureCluster(Cluster):
             "security.key": self.secrets / "member-{node}.key",
             "security.client.tokens": self.secrets / "tokens.toml",
         }
+
+    def is_raft_leader(self, node: int) -> bool:
+        """Tells whether a replica says that it is the Raft leader, or raises `NotYet`."""
+        tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.secrets / "ca.pem"))
+        request = urllib.request.Request(f"{self.urls[node - 1]}/v1/cluster")
+        request.add_header("Authorization", f"Bearer {self.token}")
+        try:
+            with urllib.request.build_opener(urllib.request.ProxyHandler({}), tls).open(request, timeout=2) as response:
+                members = json.load(response).get("members", [])
+        except OSError as error:
+            raise NotYet(f"{request.full_url}: {error}") from error
+        return any(member.get("isRaftLeader") and int(member["nodeId"]) == node for member in members)
 
     def add_certificate(self, user: str) -> None:
         self.tenured(f"cert user --cluster test {user}")
