@@ -11,6 +11,7 @@ mod election;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod heartbeats;
+mod leader_stream;
 mod leadership;
 mod leadership_watch;
 mod log_access;
@@ -32,6 +33,7 @@ mod terms;
 #[cfg(test)]
 mod tests;
 pub(crate) mod types;
+mod vote_links;
 mod voters;
 mod wire;
 

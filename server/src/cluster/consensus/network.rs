@@ -3,7 +3,7 @@
 //! Replication, heartbeats, snapshots and votes have connections of their own, so that a long message delays no other.
 //! A peer that cannot be reached is reported as `Unreachable`, which makes openraft back off.
 
-use std::{collections::HashMap, future::Future, io::Read, sync::Arc, time::Duration};
+use std::{future::Future, io::Read, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, Stream, StreamExt as _};
@@ -25,11 +25,11 @@ use super::{
     divergence::{Acknowledged, Reversions},
     election::Election,
     heartbeats::{self, Heartbeats, describe},
-    log_store::log_id_at,
     outgoing::{self, FlushSignal, UnansweredAppends},
     reachability::{Purpose, Reachability},
     snapshot::{Snapshot, SnapshotFile},
     types::{TypeConfig, Vote},
+    vote_links::VoteLinks,
     wire,
 };
 use crate::{
@@ -52,9 +52,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Makes a [`Link`] for each peer and purpose.
 pub(crate) struct Network {
     peers: Peers,
-    /// The connections for votes and leadership transfers, one for each member. They are kept because openraft makes a
-    /// new client for every election.
-    votes: HashMap<u64, Kept>,
+    votes: VoteLinks,
     /// The source of the members' present addresses: openraft keeps a link if only an address changes.
     leadership: LeadershipWatch,
     reachable: Reachability,
@@ -70,20 +68,21 @@ impl Network {
         flush: FlushSignal,
         election: Election,
         reversions: Reversions,
+        votes: VoteLinks,
     ) -> Self {
         let reachable = Reachability::new(peers.clone(), leadership.clone());
-        Self { peers, votes: HashMap::new(), leadership, reachable, flush, election, reversions }
+        Self { peers, votes, leadership, reachable, flush, election, reversions }
     }
 
-    fn link(&mut self, target: u64, node: &Node, purpose: Purpose) -> Link {
-        let votes = self.votes.entry(target).or_default().to(&self.peers, target, node);
+    fn link(&self, target: u64, node: &Node, purpose: Purpose) -> Link {
         Link {
             target,
             node: node.clone(),
             peers: self.peers.clone(),
             purpose,
             own: Kept::default(),
-            votes,
+            votes: self.votes.to(target, node),
+            vote_links: self.votes.clone(),
             leadership: self.leadership.clone(),
             reachable: self.reachable.clone(),
             flush: self.flush.clone(),
@@ -116,6 +115,7 @@ pub(crate) struct Link {
     purpose: Purpose,
     own: Kept,
     votes: PeerClient,
+    vote_links: VoteLinks,
     leadership: LeadershipWatch,
     reachable: Reachability,
     flush: FlushSignal,
@@ -136,14 +136,6 @@ impl Link {
         self.own.to(&self.peers, self.target, &self.node)
     }
 
-    /// Encodes a vote request, and tells the voter how recent this replica's membership is.
-    fn vote_request(&self, request: &VoteRequest<TypeConfig>) -> pb::VoteRequest {
-        let known = self.leadership.current();
-        let members_at = known.members_at.filter(|_| known.may_lead);
-        let membership = members_at.map(|at| wire::log_id_to(&log_id_at(at)));
-        pb::VoteRequest { membership, ..wire::vote_request_to(request) }
-    }
-
     async fn heartbeat(
         &mut self,
         heartbeat: AppendEntriesRequest<TypeConfig>,
@@ -156,7 +148,7 @@ impl Link {
         let call = if self.leadership.current().stall.is_some() && !tenure_lease::bug!("bug_heartbeats_without_quorum")
         {
             let own = heartbeat.vote.leader_id();
-            let request = self.vote_request(&VoteRequest::new(Vote::new(own.term, own.node_id), None));
+            let request = self.vote_links.encode(&VoteRequest::new(Vote::new(own.term, own.node_id), None));
             heartbeats::probe(client, request, heartbeat.vote, patience).left_future()
         } else {
             heartbeats::exchange(client, heartbeat, patience).right_future()
@@ -303,7 +295,8 @@ impl NetVote<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let mut client = self.votes.clone();
-        let response = self.call(option.hard_ttl().max(VOTE_TIMEOUT), client.vote(self.vote_request(&request))).await?;
+        let response =
+            self.call(option.hard_ttl().max(VOTE_TIMEOUT), client.vote(self.vote_links.encode(&request))).await?;
         wire::vote_response_from(response).map_err(|error| self.invalid_response(&error))
     }
 
@@ -316,7 +309,7 @@ impl NetVote<TypeConfig> for Link {
             return Err(Unreachable::from_string(format!("the campaign is delayed: {delay:?}")).into());
         }
         let mut client = self.votes.clone();
-        let response = self.call(option.hard_ttl(), client.pre_vote(self.vote_request(&request))).await?;
+        let response = self.call(option.hard_ttl(), client.pre_vote(self.vote_links.encode(&request))).await?;
         wire::vote_response_from(response).map_err(|error| self.invalid_response(&error))
     }
 }

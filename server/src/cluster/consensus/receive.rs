@@ -14,7 +14,7 @@ use futures::{Stream, StreamExt as _, stream::BoxStream};
 use openraft::{
     entry::RaftEntry as _,
     errors::Fatal,
-    raft::{AppendEntriesRequest, AppendResult},
+    raft::{AppendEntriesRequest, AppendResult, VoteRequest, VoteResponse},
 };
 use parking_lot::Mutex;
 use tenure_proto::peer::v1 as pb;
@@ -22,6 +22,8 @@ use tonic::Status;
 
 use super::{
     Consensus,
+    election::Support,
+    leader_stream::LeaderStream,
     snapshot::{Snapshot, SnapshotError, Snapshots},
     types::{SnapshotMeta, TypeConfig, Vote},
     wire::{self, WireError},
@@ -56,14 +58,22 @@ impl Consensus {
         let refusal: Arc<Mutex<Option<Status>>> = Arc::default();
         let refusal_slot = Arc::clone(&refusal);
         let this = self.clone();
+        let stream = Arc::new(LeaderStream::new(self.inner.election.clone()));
+        let receiving = Arc::downgrade(&stream);
         let requests = requests.scan((), move |(), request| {
             // A broken connection ends the stream without an error, because nobody could receive one.
             let checked = request.ok().map(|request| this.check_append(&sender, request));
+            if let (Some(Ok(request)), Some(stream)) = (&checked, receiving.upgrade()) {
+                stream.on_request(*request.vote.leader_id());
+            }
             futures::future::ready(checked.and_then(|it| it.map_err(|status| *refusal_slot.lock() = Some(status)).ok()))
         });
         let this = self.clone();
-        let answers =
-            self.inner.raft.stream_append(requests).map(move |answer| Ok(this.respond(&answer.map_err(stopped)?)));
+        let answers = self.inner.raft.stream_append(requests).map(move |answer| {
+            let result = answer.map_err(stopped)?;
+            stream.on_response(result.is_ok());
+            Ok(this.respond(&result))
+        });
         let last = futures::stream::once(async move { refusal.lock().take() })
             .filter_map(|status| futures::future::ready(status.map(Err)));
         Box::pin(answers.chain(last))
@@ -141,10 +151,30 @@ impl Consensus {
     }
 
     pub(crate) async fn pre_vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, Status> {
+        let is_early = request.leader_is_gone;
         let request = wire::vote_request_from(request).map_err(invalid)?;
         self.inner.check_term(&request.vote)?;
         self.check_support(&request.vote)?;
+        if is_early && let Some(response) = self.early_pre_vote(&request).await.map_err(stopped)? {
+            return Ok(wire::vote_response_to(&response));
+        }
         self.inner.raft.pre_vote(request).await.map(|response| wire::vote_response_to(&response)).map_err(stopped)
+    }
+
+    /// Responds to a voter that suspects the raft leader. Returns `None` if openraft's usual rules apply.
+    async fn early_pre_vote(
+        &self,
+        request: &VoteRequest<TypeConfig>,
+    ) -> Result<Option<VoteResponse<TypeConfig>>, Fatal<TypeConfig>> {
+        let state = super::read_state(&self.inner.raft, |state| (*state.vote_ref(), state.log_ids.last().copied()));
+        let (own, last) = state.await?;
+        let rival = request.vote.leader_id();
+        if rival.term.checked_sub(1) != Some(own.leader_id().term) || request.last_log_id < last {
+            return Ok(None);
+        }
+        let precedes = request.last_log_id > last || rival.node_id < self.inner.node_id;
+        let support = self.inner.election.on_rival(*own.leader_id(), precedes);
+        Ok((support != Support::AsUsual).then(|| VoteResponse::new(own, last, support == Support::Grant)))
     }
 
     /// Handles the raft leader's request that this replica, or another one, take over raft leadership.

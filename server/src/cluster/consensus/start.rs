@@ -12,7 +12,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::{
     Consensus, Inner, LeadershipWatch, distance,
     divergence::Reversions,
-    election::Election,
+    election::{EarlyCampaigns, Election},
     leadership::LeadershipMonitor,
     log_store::{LogMeter, LogStore},
     network::Network,
@@ -24,6 +24,7 @@ use super::{
     state_machine::{Raft, Replicated, StateMachine},
     terms::TermGuard,
     types::core_leader,
+    vote_links::VoteLinks,
 };
 use crate::{
     base::{backoff::Backoff, pause::PauseDetector, supervisor::Supervisor},
@@ -144,8 +145,15 @@ impl Consensus {
         let reversions = Reversions::default();
         let pauses = PauseDetector::new(config.raft.election_max);
         let election = Election::new(log.clone(), peers.clone(), pauses.clone());
-        let network =
-            Network::new(peers.clone(), leadership.clone(), flush.clone(), election.clone(), reversions.clone());
+        let votes = VoteLinks::new(peers.clone(), leadership.clone());
+        let network = Network::new(
+            peers.clone(),
+            leadership.clone(),
+            flush.clone(),
+            election.clone(),
+            reversions.clone(),
+            votes.clone(),
+        );
         let supervisor = Supervisor::default();
         let starting = Raft::new(node_id, raft_config, network, log.clone(), state_machine);
         let raft = SUPERVISOR.scope(supervisor.clone(), starting).await;
@@ -193,18 +201,18 @@ impl Consensus {
             tasks,
             supervisor,
         };
-        inner.spawn_tasks(flush);
+        inner.spawn_tasks(flush, votes);
         Ok(Self { inner: Arc::new(inner) })
     }
 }
 
 impl Inner {
-    fn spawn_tasks(&self, flush: FlushSignal) {
+    fn spawn_tasks(&self, flush: FlushSignal, votes: VoteLinks) {
         let (raft, peers, leadership) = (self.raft.clone(), self.peers.clone(), self.leadership.clone());
         self.spawn("snapshots", take_snapshots(raft.clone(), Arc::clone(&self.log.meter), self.snapshots.clone()));
         self.spawn("distances", distance::follow(self.node_id, peers.clone(), leadership.clone()));
         self.spawn("pause detector", self.pauses.clone().run());
-        self.spawn("candidacy", self.election.clone().campaign_early(raft.clone()));
+        self.spawn("candidacy", EarlyCampaigns { election: self.election.clone(), raft: raft.clone(), votes }.run());
         let confirmations = Confirmations { raft, peers, leadership, flush, links: Mutex::default() };
         self.spawn("read confirmations", confirmations.run(Arc::clone(&self.reads)));
     }

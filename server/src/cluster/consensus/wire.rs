@@ -215,10 +215,11 @@ pub(crate) fn vote_request_to(request: &VoteRequest<TypeConfig>) -> pb::VoteRequ
         last_log_id: request.last_log_id.as_ref().map(log_id_to),
         leadership_transfer: request.leadership_transfer_from.is_some(),
         membership: None,
+        leader_is_gone: false,
     }
 }
 
-/// Decodes a vote request without `leadership_transfer`, whose meaning depends on the receiver's own vote.
+/// Decodes a vote request without its flags, whose meaning depends on the receiver's own vote.
 pub(crate) fn vote_request_from(request: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, WireError> {
     Ok(VoteRequest::new(vote_from(request.vote)?, some_log_id_from(request.last_log_id.as_ref())?))
 }

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tenure_proto::peer::v1::{
     HelloRequest, HelloResponse, page_service_client::PageServiceClient, peer_service_client::PeerServiceClient,
 };
+use tokio::io::AsyncReadExt as _;
 use tonic::{
     Status,
     metadata::{MetadataMap, MetadataValue},
@@ -43,6 +44,8 @@ pub(crate) const HEARTBEAT: &str = "tenure-heartbeat";
 /// The largest message between replicas.
 pub(crate) const MAX_MESSAGE: usize = 64 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+/// The time that an exiting process may need to close all its sockets.
+const EXIT_TIME: Duration = Duration::from_millis(200);
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// The time for connecting and for the answer. It does not depend on the configured timing, because the caller may want
 /// to find out how slow the network is.
@@ -181,6 +184,16 @@ impl Peers {
         let connecting = self.connector.connect(self.address_of(id, node));
         let result = tokio::time::timeout(self.timing().patience_with(id, CONNECT_TIMEOUT), connecting).await;
         matches!(result, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+
+    /// Tells whether a quick connection to a member fails. It may be refused, or get no response because the address has
+    /// vanished with a container. A process that is exiting, or a proxy before a dead one, accepts and then closes it.
+    pub(crate) async fn is_gone(&self, id: u64, node: &Node) -> bool {
+        let connecting = self.connector.connect(self.address_of(id, node));
+        let Ok(Ok(mut connection)) = tokio::time::timeout(self.timing().quick_connect(id), connecting).await else {
+            return true;
+        };
+        matches!(tokio::time::timeout(EXIT_TIME, connection.read_u8()).await, Ok(Err(_)))
     }
 
     /// Sends the calls for a member to this address, until its record changes.

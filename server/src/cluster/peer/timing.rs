@@ -17,8 +17,10 @@ const SYNCS_TO_WAIT: u32 = 3;
 const MAX_WAIT_FOR_SYNCS: Duration = Duration::from_secs(5);
 /// The time by which the last contacts of near followers with the raft leader may differ.
 const CONTACT_MARGIN: Duration = Duration::from_millis(5);
-/// The time that a near voter has to win before the next one stands.
-const TURN: Duration = Duration::from_millis(25);
+/// The time that a near voter has for its pre-votes.
+const TURN: Duration = Duration::from_millis(10);
+/// The time in which a near host accepts a connection.
+const MIN_QUICK_CONNECT: Duration = Duration::from_millis(25);
 
 /// The measurements of one member.
 #[derive(Clone, Copy, Debug, Default)]
@@ -142,15 +144,28 @@ impl Timing {
         3 * self.election() + self.wait_after_vote(sync)
     }
 
-    /// Returns the silence after which a follower tries the port of the raft leader. That is late, because a large
-    /// process takes some time to end.
+    /// Returns the silence after which a follower tries the port of the raft leader. The check ends at about the time
+    /// of the leader's lease.
     pub(crate) fn port_check(&self) -> Duration {
         (self.election() * 5 / 6).saturating_sub(self.distance.farthest)
     }
 
-    /// Returns the silence after which the voter of this rank stands, if the process of the raft leader is gone.
-    pub(crate) fn early_turn(&self, rank: u32) -> Duration {
-        self.election() + CONTACT_MARGIN + rank * (TURN + 2 * self.distance.farthest)
+    /// Returns the time in which the port of a live raft leader accepts a connection. Its kernel does that even if the
+    /// process is busy.
+    pub(crate) fn quick_connect(&self, peer: u64) -> Duration {
+        let round_trip = self.members.get(&peer).map(|member| member.latest).unwrap_or_default();
+        (time_for_exchange(round_trip) / 2).max(MIN_QUICK_CONNECT)
+    }
+
+    /// Returns the silence after which a raft leader is replaced whose port cannot be reached. Its lease has then ended
+    /// at all near voters.
+    pub(crate) fn silence_of_unreachable(&self) -> Duration {
+        self.election() + CONTACT_MARGIN
+    }
+
+    /// Returns the time that a voter has for its pre-votes before the next one sends its own.
+    pub(crate) fn turn(&self) -> Duration {
+        TURN + 2 * self.distance.farthest
     }
 
     /// Returns the wait that a round trip needs, or zero if openraft's timeout is enough. Only the default timing
@@ -201,6 +216,7 @@ mod tests {
                     // TCP, TLS and HTTP/2 take a round trip each, and the call one more.
                     assert!(timing.patience_with(id, ms(1)) > 4 * peer.latest, "{timing:?}");
                     assert!(timing.patience(ms(1)) >= timing.patience_with(id, ms(1)), "{timing:?}");
+                    assert!(timing.quick_connect(id) > 2 * peer.latest, "{timing:?}");
                     assert!(timing.raft_call(id) > MAX_ROUND_TRIP, "{timing:?}");
                     assert!(timing.first_quorum() >= timing.raft_call(id), "{timing:?}");
                 }
@@ -223,8 +239,8 @@ mod tests {
                 assert!(wait <= MAX_WAIT_FOR_SYNCS, "{timing:?}");
             }
             assert!(timing.port_check() + timing.distance.farthest < timing.election(), "{timing:?}");
-            assert!(timing.early_turn(0) > timing.wait_after_contact(Duration::ZERO), "{timing:?}");
-            assert!(timing.early_turn(1) > timing.early_turn(0) + 2 * timing.distance.farthest, "{timing:?}");
+            assert!(timing.silence_of_unreachable() > timing.wait_after_contact(Duration::ZERO), "{timing:?}");
+            assert!(timing.turn() > 2 * timing.distance.farthest, "{timing:?}");
         }
     }
 

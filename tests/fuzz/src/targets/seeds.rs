@@ -362,8 +362,13 @@ fn peers() -> NamedInputs {
             "vote",
             with_kind(
                 2,
-                &peer::VoteRequest { vote, last_log_id: Some(log_id(7)), leadership_transfer: true, membership: None }
-                    .encode_to_vec(),
+                &peer::VoteRequest {
+                    vote,
+                    last_log_id: Some(log_id(7)),
+                    leadership_transfer: true,
+                    ..Default::default()
+                }
+                .encode_to_vec(),
             ),
         ),
         ("voted", with_kind(3, &peer::VoteResponse { vote, last_log_id: None, granted: true }.encode_to_vec())),

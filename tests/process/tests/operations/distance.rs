@@ -74,6 +74,22 @@ async fn replicas_too_far_for_their_timing_say_what_to_configure() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn killed_raft_leader_is_replaced_without_an_election_timeout() -> anyhow::Result<()> {
+    let top = "raft.election_min = '30s'\nraft.election_max = '60s'";
+    let mut cluster = Cluster::prepare("no-timeout", Settings { top, ..Settings::failovers() })?;
+    cluster.start_all().await?;
+    for lease in ["first", "second"] {
+        healthy(&cluster).await?;
+        let raft_leader = cluster.raft_leader().await?;
+        cluster.replica(raft_leader)?.kill()?;
+        granted(cluster.replica(raft_leader % 3 + 1)?, lease, "me").await?;
+        cluster.replica(raft_leader)?.spawn()?;
+    }
+    healthy(&cluster).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_stands_early_only_if_the_process_of_the_raft_leader_is_gone() -> anyhow::Result<()> {
     const EARLY: &str = "the process of the raft leader is gone";
     let mut cluster = Cluster::prepare("early", Settings::calm())?;

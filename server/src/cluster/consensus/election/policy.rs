@@ -1,7 +1,7 @@
 //! Decides when a replica campaigns and when it steps down. Nothing here reads a clock or does I/O.
 //!
 //! openraft's election timer is fixed at startup. This policy delays a campaign that would disrupt a slow but working
-//! cluster, and starts one early if the leader's process is gone. Only liveness depends on it: every campaign begins
+//! cluster, and starts one early if [the leader is gone](super::suspicion). Only liveness depends on it: every campaign begins
 //! with a pre-vote, and an entry takes effect only under the leader id that it carries.
 
 use std::time::Duration;
@@ -9,7 +9,8 @@ use std::time::Duration;
 use tenure_lease::bug;
 use tokio::time::Instant;
 
-use crate::cluster::peer::Timing;
+use super::suspicion::{Action, Position, Support, Suspicion, idle_time};
+use crate::cluster::{consensus::types::LeaderId, peer::Timing};
 
 /// What the replica has measured at the time of a decision.
 #[derive(Clone, Copy, Debug)]
@@ -64,28 +65,6 @@ pub(crate) enum Delay {
     RecentPause,
 }
 
-/// The next action of the task that starts early campaigns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    Wait(Duration),
-    /// Connect to the leader, and call [`ElectionPolicy::on_port_refused`] if its host refuses.
-    CheckPort,
-    Campaign,
-}
-
-/// The progress of the early campaign since the last contact with a leader.
-#[derive(Clone, Copy, Debug, Default)]
-enum EarlyCampaign {
-    #[default]
-    Unchecked,
-    Checked,
-    /// The leader's process is gone. `rank` is this replica's position among the other voters.
-    Due {
-        rank: u32,
-    },
-    Done,
-}
-
 #[derive(Clone, Debug, Default)]
 pub(super) struct ElectionPolicy {
     /// The last contact with a leader.
@@ -94,7 +73,7 @@ pub(super) struct ElectionPolicy {
     resumed: Option<Instant>,
     /// The start of the last leadership transfer away from this replica since that contact.
     transfer: Option<Instant>,
-    early: EarlyCampaign,
+    suspicion: Suspicion,
     /// The last observed total of pauses.
     paused: Duration,
     /// The last term that this replica has won, and when it first saw that.
@@ -107,7 +86,7 @@ impl ElectionPolicy {
         self.contact = Some(now);
         self.resumed = None;
         self.transfer = None;
-        self.early = EarlyCampaign::Unchecked;
+        self.suspicion.on_leader_contact(now);
     }
 
     /// Records that this replica has asked another one to take over.
@@ -115,18 +94,23 @@ impl ElectionPolicy {
         self.transfer = Some(now);
     }
 
-    /// Records the result of [`Action::CheckPort`]. It is ignored if a leader has made contact during the check.
-    pub(super) fn on_port_refused(&mut self, rank: u32) {
-        if matches!(self.early, EarlyCampaign::Checked) {
-            self.early = EarlyCampaign::Due { rank };
-        }
+    pub(super) fn on_connection_closed(&mut self, leader: LeaderId, now: Instant) {
+        self.suspicion.on_connection_closed(leader, now);
     }
 
-    /// Records a vote for another candidate, with which an early campaign would only compete.
-    pub(super) fn on_rival(&mut self) {
-        if matches!(self.early, EarlyCampaign::Due { .. }) {
-            self.early = EarlyCampaign::Done;
-        }
+    pub(super) fn on_port_checked(&mut self, is_gone: bool, seen: &Observation<'_>) {
+        self.suspicion.on_port_checked(is_gone, self.contact.unwrap_or(seen.now), seen.now, seen.timing);
+    }
+
+    /// Returns true if this replica is to campaign now.
+    pub(super) fn on_pre_votes(&mut self, has_quorum: bool, position: Position, seen: &Observation<'_>) -> bool {
+        self.suspicion.on_pre_votes(has_quorum, position, seen.now, seen.timing)
+    }
+
+    /// See [`Suspicion::on_rival`].
+    pub(super) fn on_rival(&mut self, leader: LeaderId, precedes: bool, seen: &Observation<'_>) -> Support {
+        let time_to_win = seen.timing.wait_after_vote(seen.sync).max(seen.timing.election() / 2);
+        self.suspicion.on_rival(leader, precedes, seen.now + time_to_win)
     }
 
     /// Returns the reason for which this replica must not send pre-votes now, if there is one.
@@ -153,31 +137,16 @@ impl ElectionPolicy {
         }
     }
 
-    /// Returns the next step towards a campaign that skips the random part of openraft's election timeout.
-    pub(super) fn next_action(&mut self, now: Instant, timing: &Timing) -> Action {
-        // This is shorter than the silence before a check, so a new contact needs to wake nobody.
-        let idle = Action::Wait(timing.election() / 2);
-        let Some(contact) = self.contact else { return idle };
-        let silence = now - contact;
-        match self.early {
-            // A heartbeat may still arrive.
-            EarlyCampaign::Unchecked if silence < timing.port_check() => Action::Wait(timing.port_check() - silence),
-            // Nobody votes before the leader's lease ends, so until then a check costs no time.
-            EarlyCampaign::Unchecked if silence < timing.election() => {
-                self.early = EarlyCampaign::Checked;
-                Action::CheckPort
-            }
-            // The voters take turns, which avoids a split vote.
-            EarlyCampaign::Due { rank } if silence < timing.early_turn(rank) => {
-                Action::Wait(timing.early_turn(rank) - silence)
-            }
-            EarlyCampaign::Due { .. } => {
-                self.early = EarlyCampaign::Done;
-                Action::Campaign
-            }
-            // openraft's own timer handles the rest of this silence.
-            EarlyCampaign::Unchecked | EarlyCampaign::Checked | EarlyCampaign::Done => idle,
-        }
+    /// Returns the next step towards a campaign that starts before openraft's election timer fires.
+    pub(super) fn next_action(&mut self, position: Position, seen: &Observation<'_>) -> Action {
+        let Some(contact) = self.contact else { return Action::Wait(idle_time(seen.timing)) };
+        let may_campaign = match self.campaign_delay(seen) {
+            None => true,
+            // These delays only doubt that a silence means anything.
+            Some(Delay::RecentContact | Delay::RecentPause) => self.suspicion.has_connection_closed(),
+            Some(Delay::HungDisk | Delay::RecentVote | Delay::RecentTransfer) => false,
+        };
+        self.suspicion.next_action(position, contact, may_campaign, seen.now, seen.timing)
     }
 
     /// Returns the role in which this replica must act.

@@ -4,10 +4,16 @@ use std::time::Duration;
 
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
 
-use super::policy::{Action, Delay, ElectionPolicy, Observation, RaftRole, Role, Stall};
+use super::{
+    policy::{Delay, ElectionPolicy, Observation, RaftRole, Role, Stall},
+    suspicion::{Action, Position, Support},
+};
 use crate::{
     base::clock::timer_now,
-    cluster::peer::{Measured, Timing},
+    cluster::{
+        consensus::types::LeaderId,
+        peer::{Measured, Timing},
+    },
     config::RaftTiming,
 };
 
@@ -59,26 +65,49 @@ impl<'a> Replica<'a> {
         self.policy.role(raft, &self.seen)
     }
 
-    fn action(&mut self) -> Action {
-        self.policy.next_action(self.seen.now, self.seen.timing)
+    fn action(&mut self, rank: u32) -> Action {
+        self.policy.next_action(position(rank), &self.seen)
     }
 
-    /// Follows the actions through a long silence, and returns the times of the campaigns.
-    fn early_campaigns(&mut self, on_check: impl Fn(&mut ElectionPolicy)) -> Vec<Duration> {
+    fn close(&mut self) -> &mut Self {
+        self.policy.on_connection_closed(position(0).leader, self.seen.now);
+        self
+    }
+
+    /// Lets a check of the leader's port fail.
+    fn suspect(&mut self) -> &mut Self {
+        assert_eq!(self.close().action(0), Action::CheckPort);
+        self.policy.on_port_checked(true, &self.seen);
+        self
+    }
+
+    fn support(&mut self, precedes: bool) -> Support {
+        self.policy.on_rival(position(0).leader, precedes, &self.seen)
+    }
+
+    /// Follows the actions through a long silence. Returns the times of the pre-votes, and the number of campaigns.
+    fn silence(&mut self, rank: u32, is_gone: bool, has_quorum: bool) -> (Vec<Duration>, usize) {
         let start = self.seen.now;
-        let mut campaigns = Vec::new();
-        for _ in 0..50 {
-            match self.action() {
+        let (mut asked, mut campaigns) = (Vec::new(), 0);
+        while self.seen.now - start < 10 * self.seen.timing.election() {
+            match self.action(rank) {
                 Action::Wait(time) => {
                     assert!(!time.is_zero(), "a busy loop: {self:?}");
                     self.run(time);
                 }
-                Action::CheckPort => on_check(&mut self.policy),
-                Action::Campaign => campaigns.push(self.seen.now - start),
+                Action::CheckPort => self.policy.on_port_checked(is_gone, &self.seen),
+                Action::AskVoters => {
+                    asked.push(self.seen.now - start);
+                    campaigns += usize::from(self.policy.on_pre_votes(has_quorum, position(rank), &self.seen));
+                }
             }
         }
-        campaigns
+        (asked, campaigns)
     }
+}
+
+fn position(rank: u32) -> Position {
+    Position { leader: LeaderId { term: 1, node_id: 2 }, rank, followers: 4 }
 }
 
 /// Checks a property after random histories, at several distances and with several disks.
@@ -89,15 +118,17 @@ fn after_any_history(property: impl Fn(&mut Replica<'_>, &mut SmallRng)) {
         let timing = timing(ms(*[0, 1, 40, 80, 500].choose(&mut rng).unwrap()));
         let mut replica = Replica::new(&timing, ms(*[0, 1, 300, 1_500].choose(&mut rng).unwrap()));
         for _ in 0..rng.random_range(0..40) {
-            match rng.random_range(0..8) {
+            match rng.random_range(0..10) {
                 0 => replica.policy.on_leader_contact(replica.seen.now),
                 1 => replica.policy.on_transfer(replica.seen.now),
-                2 => replica.policy.on_port_refused(rng.random_range(0..4)),
-                3 => replica.policy.on_rival(),
+                2 => replica.policy.on_port_checked(rng.random(), &replica.seen),
+                3 => _ = replica.support(rng.random()),
                 4 => replica.seen.since_vote = ms(0),
                 5 => _ = replica.pause(ms(rng.random_range(1..5_000))).delay(),
                 6 => _ = replica.role(RaftRole::Leader { term: 1, quorum_silence: None }),
-                _ => _ = replica.run(ms(rng.random_range(0..400))).action(),
+                7 => _ = replica.close(),
+                8 => _ = replica.policy.on_pre_votes(rng.random(), position(0), &replica.seen),
+                _ => _ = replica.run(ms(rng.random_range(0..400))).action(0),
             }
         }
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| property(&mut replica, &mut rng)));
@@ -119,12 +150,41 @@ fn only_the_first_pause_of_a_silence_postpones_an_election() {
 }
 
 #[test]
-fn refused_connection_does_not_count_after_a_new_contact() {
+fn only_a_contact_after_the_late_messages_ends_a_suspicion() {
     let timing = timing(ms(0));
     let mut replica = Replica::new(&timing, ms(0));
-    assert_eq!(replica.contact().run(ms(250)).action(), Action::CheckPort);
-    replica.contact().policy.on_port_refused(0);
-    assert!(replica.early_campaigns(|_| ()).is_empty());
+    assert_eq!(replica.contact().suspect().run(ms(10)).contact().clone().support(true), Support::Grant);
+    assert_eq!(replica.action(0), Action::AskVoters);
+    assert_eq!(replica.run(ms(15)).contact().support(true), Support::AsUsual);
+    assert!(!replica.policy.on_pre_votes(true, position(0), &replica.seen), "the leader is back");
+
+    assert_eq!(replica.run(ms(250)).action(0), Action::CheckPort);
+    replica.contact().policy.on_port_checked(true, &replica.seen);
+    assert_eq!(replica.silence(0, false, true), (vec![], 0), "the check is older than the contact");
+}
+
+#[test]
+fn suspicion_does_not_pass_to_the_next_leader() {
+    let timing = timing(ms(0));
+    let mut replica = Replica::new(&timing, ms(0));
+    let next = Position { leader: LeaderId { term: 2, node_id: 3 }, ..position(0) };
+    replica.contact().suspect().run(ms(5)).contact();
+    assert_eq!(replica.policy.on_rival(next.leader, true, &replica.seen), Support::AsUsual);
+    assert_eq!(replica.policy.next_action(next, &replica.seen), Action::Wait(ms(250)));
+    replica.close();
+    assert_eq!(replica.policy.next_action(next, &replica.seen), Action::Wait(ms(250)), "a stream of the old leader");
+}
+
+#[test]
+fn of_two_voters_that_ask_each_other_only_one_campaigns() {
+    let timing = timing(ms(0));
+    let mut first = Replica::new(&timing, ms(0));
+    assert_eq!(first.contact().suspect().action(0), Action::AskVoters);
+    let mut second = first.clone();
+    assert_eq!((first.support(false), second.support(true)), (Support::Reject, Support::Grant));
+    assert!(first.policy.on_pre_votes(true, position(0), &first.seen));
+    assert!(!second.policy.on_pre_votes(true, position(1), &second.seen), "also if other voters support it");
+    assert_eq!(second.silence(1, true, true), (vec![ms(150)], 1), "it tries again if its rival does not win");
 }
 
 #[test]
@@ -167,23 +227,41 @@ fn slow_elections_transfers_and_leaders_are_not_interrupted() {
 }
 
 #[test]
-fn closed_port_starts_one_campaign_for_each_voter_in_turn_after_the_lease() {
+fn closed_connection_and_port_start_pre_votes_at_once_and_in_turn() {
+    after_any_history(|replica, _| {
+        let turn = replica.seen.timing.turn();
+        replica.run(ms(60_000)).contact().close();
+        for rank in 0..4 {
+            assert_eq!(replica.clone().silence(rank, true, true), (vec![rank * turn], 1));
+        }
+        assert_eq!(replica.clone().silence(0, false, true), (vec![], 0), "the port is open");
+        let (asked, campaigns) = replica.silence(0, true, false);
+        assert!((2..20).contains(&asked.len()) && campaigns == 0, "without a quorum: {asked:?}");
+    });
+}
+
+#[test]
+fn unreachable_leader_whose_connection_is_open_keeps_its_lease() {
     after_any_history(|replica, _| {
         let timing = replica.seen.timing;
-        replica.contact();
-        let mut earliest = timing.election();
-        for rank in 0..4 {
-            let campaigns = replica.clone().early_campaigns(|policy| policy.on_port_refused(rank));
-            let [at] = campaigns[..] else { panic!("{campaigns:?}") };
-            assert!(at > earliest && at <= earliest + ms(25), "rank {rank} at {at:?}");
-            earliest = at + 2 * timing.distance().farthest;
-        }
-        assert!(replica.clone().early_campaigns(|_| ()).is_empty(), "the port is open");
-        let outrun = replica.early_campaigns(|policy| {
-            policy.on_port_refused(1);
-            policy.on_rival();
-        });
-        assert!(outrun.is_empty(), "another candidate was faster");
+        replica.run(ms(60_000)).contact();
+        let (asked, _) = replica.clone().silence(0, true, true);
+        assert!(asked.iter().all(|at| *at > timing.election()), "{asked:?}");
+        assert!(replica.seen.sync > ms(1) || asked == [timing.election() + ms(5)], "{asked:?}");
+        assert_eq!(replica.clone().silence(0, false, true), (vec![], 0), "the leader is only frozen");
+    });
+}
+
+#[test]
+fn voter_grants_an_early_pre_vote_only_after_its_own_check_has_failed() {
+    after_any_history(|replica, _| {
+        assert_eq!(replica.run(ms(60_000)).contact().support(true), Support::AsUsual);
+        assert_eq!(replica.close().support(true), Support::AsUsual);
+        assert_eq!(replica.action(0), Action::CheckPort);
+        assert_eq!(replica.support(true), Support::AsUsual);
+        replica.policy.on_port_checked(false, &replica.seen);
+        assert_eq!(replica.support(true), Support::AsUsual);
+        assert_eq!(replica.suspect().support(false), Support::Grant);
     });
 }
 
@@ -219,5 +297,6 @@ fn replica_with_a_hung_disk_neither_leads_nor_campaigns() {
             assert_eq!(replica.role(raft), Role::SteppedDown(Stall::HungDisk));
         }
         assert_eq!(replica.run(ms(60_000)).delay(), Some(Delay::HungDisk));
+        assert_eq!(replica.contact().close().silence(0, true, true), (vec![], 0));
     });
 }

@@ -54,7 +54,7 @@ async fn only_a_transfer_from_the_current_term_overrides_the_lease_of_the_raft_l
     let is_granted = async |term, leadership_transfer| {
         let vote = Some(pb::Vote { term, node: 2, committed: false });
         let last_log_id = Some(pb::LogId { term: leading.term, node: id, index: 1_000 });
-        let request = pb::VoteRequest { vote, last_log_id, leadership_transfer, membership: None };
+        let request = pb::VoteRequest { vote, last_log_id, leadership_transfer, ..Default::default() };
         consensus.vote(request).await.expect("a response").granted
     };
     assert!(!is_granted(leading.term, true).await, "a delayed transfer from the term before");

@@ -18,7 +18,7 @@ async fn forge(cluster: &mut Cluster, through: u64, to: u64, term: u64) -> Resul
     let vote = Some(Vote { term, node: from, committed: false });
     let last_log_id = Some(LogId { term: term - 1, node: from, index: 1 << 40 });
     client
-        .vote(VoteRequest { vote, last_log_id, leadership_transfer: true, membership: None })
+        .vote(VoteRequest { vote, last_log_id, leadership_transfer: true, ..Default::default() })
         .await
         .map(tonic::Response::into_inner)
 }

@@ -241,6 +241,7 @@ fn asked(rng: &mut Rng, known: &Known) -> Bytes {
         last_log_id: log_id(rng, known),
         leadership_transfer: rng.below(2) == 0,
         membership: log_id(rng, known),
+        leader_is_gone: rng.below(2) == 0,
     })
 }
 
