@@ -9,7 +9,10 @@ use anyhow::{Context as _, bail, ensure};
 
 use crate::{
     durability::{CANDIDACY, COMMIT, ELECTION, INSTALL, ONE_CLUSTER, PURGE},
-    liveness::judge::{E2, E3, HEALTH, L3, L4, PAUSE_ELECTION, PAUSE_RENEWAL, PAUSE_UNSERVED, READINESS},
+    liveness::judge::{
+        E2, E3, HEALTH, L3, L4, PAUSE_ELECTION, PAUSE_RENEWAL, PAUSE_UNSERVED, QUICK_FAILOVER, READINESS,
+        RESET_ELECTION,
+    },
     mode::Mode,
     observer::TOKEN,
     plan::Work,
@@ -141,6 +144,8 @@ bugs! {
     "bug_keeps_watches" "E3" "a replica that cannot serve keeps its watches, and calls them current" Liveness(E3, 100);
     "bug_ready_by_heartbeats" "L5" "a replica is ready whenever it hears from a raft leader" Liveness(READINESS, 100);
     "bug_health_over_old_connections" "L5" "health tries only connections that are open already" Liveness(HEALTH, 100);
+    "bug_one_follower_deposes" "-" "a follower that cannot reach the raft leader campaigns without a quorum of pre-votes" Liveness(RESET_ELECTION, 40);
+    "bug_ignores_closed_connection" "-" "a follower waits for a timeout although the raft leader's connection has closed" Liveness(QUICK_FAILOVER, 40);
     "bug_campaigns_after_pause" "-" "a follower takes its own pause for silence of the raft leader" Liveness(PAUSE_ELECTION, 40);
     "bug_pause_counts_as_unserved" "-" "a pause counts as time without serving" Liveness(PAUSE_UNSERVED, 40);
     "bug_pause_uses_up_timeout" "-" "a pause uses up the timeout of a renewal" Liveness(PAUSE_RENEWAL, 40);

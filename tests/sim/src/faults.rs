@@ -9,6 +9,7 @@ use turmoil::Sim;
 use crate::{
     clock::nanoseconds,
     disk::Failure,
+    links::LinkState,
     observer::CommittedLog,
     plan::Clocks,
     process::Cpu,
@@ -59,6 +60,8 @@ struct Active {
 enum Undo {
     /// These links work again, and deliver what they held back.
     Links(Vec<(String, String)>),
+    /// New connections between these machines get a response again.
+    Firewalls(Vec<(String, String)>),
     Latency,
     /// These machines start again.
     Start(Vec<usize>),
@@ -209,6 +212,10 @@ impl Faults {
         let Some(active) = self.slots[at].active.take() else { return };
         match active.undo {
             Undo::Links(links) => links.iter().for_each(|(a, b)| sim.release(a.as_str(), b.as_str())),
+            Undo::Firewalls(links) => {
+                let both_ways = links.iter().flat_map(|(a, b)| [(a, b), (b, a)]);
+                both_ways.for_each(|(from, to)| self.run.links.set(from, to, LinkState::Open));
+            }
             Undo::Latency => sim.set_max_message_latency(self.run.plan.latency.1),
             Undo::Start(machines) => machines.iter().for_each(|at| sim.bounce(self.machines[*at].name.as_str())),
             Undo::Unstick(machine) => self.machines[machine].disk.stick(false),
@@ -245,7 +252,7 @@ impl Faults {
             self.machines.iter().map(|machine| machine.name.clone()).filter(|name| *name != one).collect();
         let users: Vec<String> = self.users.iter().map(|user| user.name().to_owned()).collect();
         let links = |to: &[String]| to.iter().map(|to| (one.clone(), to.clone())).collect::<Vec<_>>();
-        match self.rng.random_range(0..9) {
+        match self.rng.random_range(0..10) {
             0 => {
                 sim.set_max_message_latency(Duration::from_millis(self.rng.random_range(50..250)));
                 ("slow network", Vec::new(), length, Undo::Latency)
@@ -284,6 +291,12 @@ impl Faults {
                 let cut = links(&[others, users].concat());
                 cut.iter().for_each(|(a, b)| sim.hold(a.as_str(), b.as_str()));
                 ("stalled links", vec![one], length, Undo::Links(cut))
+            }
+            8 => {
+                // The replica lives, but looks dead to some or all of the others.
+                let cut = links(&others[self.rng.random_range(0..others.len().max(1))..]);
+                cut.iter().for_each(|(a, b)| self.run.links.reset_between(a, b, LinkState::OldOnly));
+                ("connections reset", vec![one], length / 10, Undo::Firewalls(cut))
             }
             _ => {
                 let user = users.choose(&mut self.rng).cloned().unwrap_or_default();

@@ -3,6 +3,7 @@
 
 use std::{
     collections::BTreeMap,
+    io,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -11,6 +12,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// The time after which TCP sends again what a firewall has dropped.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
@@ -35,7 +37,7 @@ pub(crate) enum LinkState {
 
 /// All links of a run, by the names of the caller and the callee.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Links(Arc<Mutex<BTreeMap<[String; 2], SharedState>>>);
+pub(crate) struct Links(Arc<Mutex<BTreeMap<[String; 2], (SharedState, CancellationToken)>>>);
 
 type SharedState = Arc<Mutex<LinkState>>;
 
@@ -44,13 +46,21 @@ impl Links {
         *self.between(from, to).state.lock() = state;
     }
 
+    /// Resets the connections between two machines, whichever has opened them, and leaves both links in this state.
+    pub(crate) fn reset_between(&self, a: &str, b: &str, state: LinkState) {
+        for (from, to) in [(a, b), (b, a)] {
+            self.set(from, to, state);
+            std::mem::take(&mut self.0.lock().entry([from.to_owned(), to.to_owned()]).or_default().1).cancel();
+        }
+    }
+
     pub(crate) fn open_all(&self) {
-        self.0.lock().values().for_each(|state| *state.lock() = LinkState::Open);
+        self.0.lock().values().for_each(|(state, _)| *state.lock() = LinkState::Open);
     }
 
     pub(crate) fn between(&self, from: &str, to: &str) -> Link {
-        let state = Arc::clone(self.0.lock().entry([from.to_owned(), to.to_owned()]).or_default());
-        Link { state, retry: None, busy: None }
+        let (state, reset) = self.0.lock().entry([from.to_owned(), to.to_owned()]).or_default().clone();
+        Link { state, reset: Some(Box::pin(reset.cancelled_owned())), retry: None, busy: None }
     }
 }
 
@@ -58,6 +68,8 @@ impl Links {
 #[derive(Default)]
 pub(crate) struct Link {
     state: SharedState,
+    /// Ends when the connection is reset. Polling it again then has the same result.
+    reset: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
     retry: Option<Pin<Box<Sleep>>>,
     /// The end of the millisecond in which a slow link has delivered its bytes.
     busy: Option<Pin<Box<Sleep>>>,
@@ -86,11 +98,14 @@ impl Link {
     }
 
     /// Is ready while the link carries the bytes of a connection that exists.
-    pub(crate) fn poll_carries(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_carries(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.reset.as_mut().is_some_and(|reset| reset.as_mut().poll(cx).is_ready()) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
         while *self.state.lock() == LinkState::Cut {
             ready!(self.retry.get_or_insert_with(|| Box::pin(sleep(RETRANSMISSION))).as_mut().poll(cx));
             self.retry = None;
         }
-        Poll::Ready(())
+        Poll::Ready(Ok(()))
     }
 }

@@ -48,7 +48,7 @@ impl<S> Traced<S> {
 
 impl<S: AsyncRead + Unpin> AsyncRead for Traced<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        ready!(self.link.poll_carries(cx));
+        ready!(self.link.poll_carries(cx))?;
         let Self { stream, lateness, held_back, link, .. } = &mut *self;
         if !link.is_slow() {
             return held_back.poll_read(Pin::new(stream), lateness.get(), cx, buf);
@@ -65,7 +65,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Traced<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Traced<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.link.poll_carries(cx));
+        ready!(self.link.poll_carries(cx))?;
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
         if let Poll::Ready(Ok(length)) = &written {
             let sum = crc32c::crc32c(&buf[..*length]);

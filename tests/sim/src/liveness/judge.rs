@@ -27,6 +27,10 @@ pub(crate) const PAUSE_ELECTION: &str = "pause-election";
 pub(crate) const PAUSE_UNSERVED: &str = "pause-unserved";
 /// A renewal that is under way at a pause of all replicas succeeds.
 pub(crate) const PAUSE_RENEWAL: &str = "pause-renewal";
+/// Connection resets cause no election while a quorum can still reach the raft leader.
+pub(crate) const RESET_ELECTION: &str = "reset-election";
+/// A raft leader whose process has died is replaced before the election timeout.
+pub(crate) const QUICK_FAILOVER: &str = "quick-failover";
 
 /// Returns the time within which a core with this round trip must serve.
 pub(crate) fn bound(round_trip: Duration) -> u64 {

@@ -1,7 +1,7 @@
 //! A run of the liveness mode: faults last, and the cluster must go on beside them.
 //!
-//! 1. Passing faults disturb the cluster, as in the safety mode, or all replicas pause. An operator's call is
-//!    interrupted.
+//! 1. Passing faults disturb the cluster, as in the safety mode, all replicas pause and the raft leader's connections
+//!    close. An operator's call is interrupted.
 //! 2. Lasting faults begin. They spare a **core**: a majority of each set of voters, and the links among them.
 //! 3. When the bound of L3 has passed, the core must serve, and the readiness of each replica must agree with a call.
 //!    Candidates that have waited at each replica must take over, and observers must see that.
@@ -11,6 +11,7 @@
 
 pub(crate) mod calls;
 mod elections;
+mod failover;
 pub(crate) mod judge;
 mod lasting;
 mod pause;
@@ -118,6 +119,9 @@ impl Run {
         self.until_recovered()?;
         if self.scenario.pauses_all() {
             self.pause_all()?;
+            self.until_recovered()?;
+            self.reset_connections()?;
+            self.kill_raft_leader()?;
             self.until_recovered()?;
         }
         if has_learner || change == Some(Change::RemoveSpare) {
@@ -347,6 +351,10 @@ impl Run {
             }
             self.step()?;
         }
+    }
+
+    fn pass(&mut self, time: Duration) -> Result<(), Stop> {
+        self.until_time(self.world.now() + nanoseconds(time))
     }
 
     fn until_time(&mut self, moment: u64) -> Result<(), Stop> {

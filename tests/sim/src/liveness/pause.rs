@@ -18,7 +18,6 @@ use super::{
     judge::{L3, PAUSE_ELECTION, PAUSE_RENEWAL, PAUSE_UNSERVED},
 };
 use crate::{
-    clock::nanoseconds,
     net::{Dialer, PEER_PORT},
     process::Cpu,
     users::NAMESPACE,
@@ -81,10 +80,6 @@ impl Run {
             self.world.run.trace.line(self.world.now(), format_args!("cpu {} {cpu:?}", machine.name));
             machine.set_cpu(cpu);
         }
-    }
-
-    fn pass(&mut self, time: Duration) -> Result<(), Stop> {
-        self.until_time(self.world.now() + nanoseconds(time))
     }
 
     fn call<T: 'static>(

@@ -198,8 +198,8 @@ impl Scenario {
         }
     }
 
-    /// Tells whether the run begins with a pause of all replicas. Its rules need near replicas, and no other cause
-    /// for an election.
+    /// Tells whether the run begins with a pause of all replicas, resets and a kill. Their rules need near replicas,
+    /// and no other cause for an election.
     pub(super) fn pauses_all(&self) -> bool {
         !self.plan.faults && self.round_trip.is_zero() && !matches!(self.shape, Shape::Pattern { .. })
     }
