@@ -23,7 +23,7 @@ use crate::{
     raw::{client::RawClient, discovery},
     transport::{
         endpoints::Endpoints,
-        link::{Dial, Limits},
+        link::{Dial, Limits, NEXT_ADDRESS_DELAY},
         search_timer::SearchTimer,
         shared::{CompanionTask, Transport},
         silence::{Silence, SilenceListener},
@@ -332,8 +332,12 @@ impl ClientBuilder {
         }
         let guard = self.guard_path(|| std::env::var_os("TENURE_GUARD")).map(|path| Registry::at(&path));
         let random = self.seed.map_or_else(Random::from_os, Random::seeded);
-        let limits =
-            Limits { lookup: self.connect_timeout, connect: self.connect_timeout, handshake: self.attempt_timeout };
+        let limits = Limits {
+            lookup: self.connect_timeout,
+            connect: self.connect_timeout,
+            next_address: NEXT_ADDRESS_DELAY,
+            handshake: self.attempt_timeout,
+        };
         let endpoints = Endpoints::new(&self.endpoints, self.dial, limits, &random)
             .map_err(|message| Error::misuse("endpoints", message))?;
         let clock = self.clock.clone().map_or_else(|| Arc::clone(HolderClock::system()), HolderClock::shared);

@@ -28,7 +28,7 @@ use crate::{
     transport::{
         channel::{AttemptChannel, SentFlag},
         link::Link,
-        retry::{Call, Effect, MAX_BACKOFF, Retry},
+        retry::{Call, Effect, MAX_BACKOFF, MIN_BACKOFF, Retry},
         shared::{Transport, lease_service},
     },
 };
@@ -114,6 +114,12 @@ impl Hedges {
         let Some(earlier) = u32::try_from(open).ok()?.checked_sub(1) else { return Some(Duration::ZERO) };
         (earlier < self.count).then(|| self.first.saturating_add(self.step.saturating_mul(earlier)))
     }
+}
+
+/// Returns the longest back-off for a message that had the time `left` when it was first sent. A short lease thus gets
+/// as many attempts as a long one.
+fn longest_backoff(left: Duration) -> Duration {
+    (left / 10).max(MIN_BACKOFF)
 }
 
 /// Tells whether the only reachable endpoint gets an attempt beside `open` others. `silence` is that of the newest.
@@ -309,9 +315,15 @@ impl Pipeline {
         // Further hedges look for a replica that is not silent, and would only multiply attempts that fail at once.
         if open >= USUAL_ATTEMPTS && self.trouble.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
             let newest = self.attempts.last()?.outstanding.front()?.1.elapsed_max(self.base);
-            return Some(self.attempt_due(open)?.max(self.resume_at).max(newest + MAX_BACKOFF));
+            return Some(
+                self.attempt_due(open)?.max(self.resume_at).max(newest + self.longest_backoff().min(MAX_BACKOFF)),
+            );
         }
         Some(self.attempt_due(open)?.max(self.resume_at))
+    }
+
+    fn longest_backoff(&self) -> Duration {
+        self.unanswered.values().map(|it| longest_backoff(it.expires - it.taken)).min().unwrap_or(MAX_BACKOFF)
     }
 
     /// Returns the time from which some message needs more than `open` attempts.
@@ -426,7 +438,7 @@ impl Pipeline {
                 self.transport.random.jitter(MAX_BACKOFF)
             }
         };
-        self.resume_at = self.now().saturating_add(backoff);
+        self.resume_at = self.now().saturating_add(backoff.min(self.longest_backoff()));
     }
 
     /// Fails the messages whose answers would be of no use any more, and closes the attempts that have no other.
@@ -491,6 +503,14 @@ mod tests {
         let left = Duration::from_secs(10);
         let claim = Urgency::of_claim(Duration::from_secs(1), left);
         assert_eq!([false, true].map(|must_search| claim.hedges(left, must_search).count), [2, 6]);
+    }
+
+    #[test]
+    fn short_lease_is_hedged_and_retried_within_its_time() {
+        let millis = Duration::from_millis;
+        // An election of 1 s renews every 133 ms, and gives up after 664 ms.
+        assert_eq!(Urgency::of_holds(millis(530), millis(133)).hedge_delays(millis(530))[0], millis(265));
+        assert_eq!([0, 530, 5_000, 9_720].map(|left| longest_backoff(millis(left))), [10, 53, 500, 972].map(millis));
     }
 
     #[test]

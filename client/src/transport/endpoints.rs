@@ -168,7 +168,9 @@ impl Endpoints {
     /// Returns the channel of a connection for renewals, whose answer is of use for `limit`.
     pub(crate) fn patient_channel(&self, link: &Link, limit: Duration) -> Channel {
         let connect = self.limits.connect.max(PATIENT_CONNECT_TIMEOUT);
-        self.channel_within(link, Limits { connect, handshake: self.limits.handshake.max(limit), ..self.limits })
+        let next_address = self.limits.next_address.min(limit / 4);
+        let handshake = self.limits.handshake.max(limit);
+        self.channel_within(link, Limits { connect, next_address, handshake, ..self.limits })
     }
 
     /// Returns the channel of a connection that tries an address. It waits up to `lookup` for the name server.
@@ -294,7 +296,12 @@ mod tests {
     use super::*;
     use crate::transport::tls::Tls;
 
-    const LIMITS: Limits = Limits { lookup: Duration::ZERO, connect: Duration::ZERO, handshake: Duration::ZERO };
+    const LIMITS: Limits = Limits {
+        lookup: Duration::ZERO,
+        connect: Duration::ZERO,
+        next_address: Duration::ZERO,
+        handshake: Duration::ZERO,
+    };
     const THREE: [&str; 3] = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"];
 
     fn owned(addresses: &[&str]) -> Vec<String> {

@@ -35,7 +35,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The longest time that one address of a name has before the next one is tried beside it.
-const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
+pub(crate) const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
 /// The address to which a channel has connected last.
 type InUse = Arc<Mutex<Option<IpAddr>>>;
@@ -63,6 +63,8 @@ pub(crate) struct Limits {
     /// The time to wait for a name of which no address is known. The lookup goes on afterwards, for the next attempt.
     pub(crate) lookup: Duration,
     pub(crate) connect: Duration,
+    /// The time that one address of a name has before the next one is tried beside it.
+    pub(crate) next_address: Duration,
     /// The time for a TLS handshake. It is that of an answer, because a busy server lets handshakes wait, and a client
     /// that began anew would only add to its work.
     pub(crate) handshake: Duration,
@@ -202,7 +204,7 @@ async fn connect(uri: Uri, in_use: InUse, limits: Limits, tls: Option<Tls>) -> i
     }
     let count = addresses.len();
     // An address that does not answer at all must leave time for the others.
-    let delay = NEXT_ADDRESS_DELAY.min(limits.connect / u32::try_from(count).unwrap_or(u32::MAX));
+    let delay = limits.next_address.min(limits.connect / u32::try_from(count).unwrap_or(u32::MAX));
     let (tls, in_use) = (tls.as_ref(), &in_use);
     let opening = first_to_open(addresses, delay, |address| async move {
         let stream = tokio::time::timeout(limits.connect, TcpStream::connect(address)).await;

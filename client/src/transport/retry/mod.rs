@@ -36,7 +36,7 @@ use crate::{
 };
 
 /// The first back-off; each further one is twice as long, up to [`MAX_BACKOFF`].
-const MIN_BACKOFF: Duration = Duration::from_millis(10);
+pub(crate) const MIN_BACKOFF: Duration = Duration::from_millis(10);
 pub(crate) const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The time for which a call goes on when the settings fit no endpoint. A file may be about to be replaced, and the
