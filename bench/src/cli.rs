@@ -208,6 +208,21 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 20)]
         times: usize,
     },
+    /// Count the terms that elected leaders lose while one replica at a time fails. Uses the SDK. This implies --secure.
+    Terms {
+        /// Number of leaders, each with its own client.
+        #[arg(long, default_value_t = 100)]
+        leaders: usize,
+        /// Duration of each lease in milliseconds.
+        #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1_000..=600_000))]
+        lease_ms: u64,
+        /// Faults, each measured separately.
+        #[arg(long, value_enum, value_delimiter = ',', default_value = "kill")]
+        faults: Vec<crate::scenario::terms::Fault>,
+        /// Number of repetitions of each fault.
+        #[arg(long, default_value_t = 50)]
+        times: usize,
+    },
     /// Transfer raft leadership as planned, and measure the time without a write.
     Transfer {
         /// Number of repetitions.

@@ -46,6 +46,7 @@ use crate::{
     scenario::{
         Case, Fanout, Kills, Size, Succession,
         kube::{self, Kube},
+        terms::Terms,
     },
     tenure::{contend::Claim, kube::Format},
     turns::Side,
@@ -91,6 +92,7 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
                 | Command::Endurance { .. }
                 | Command::Holders { .. }
                 | Command::Succession { .. }
+                | Command::Terms { .. }
         );
     let binaries = Binaries {
         tenured: setup.tenured_bin.clone(),
@@ -196,6 +198,12 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             }
             let of = |streams| leases.iter().map(move |leases| Case::Renew { streams, connections, leases: *leases });
             Ok(streams.into_iter().flat_map(of).collect())
+        }
+        Command::Terms { leaders, lease_ms, faults, times } => {
+            within("--leaders", leaders, MAX_COUNT)?;
+            within("--times", times, MAX_COUNT)?;
+            let lease = Duration::from_millis(lease_ms);
+            Ok(faults.into_iter().map(|fault| Case::Terms(Terms { leaders, lease, fault, times })).collect())
         }
         Command::KeepAlive { streams, connections } => {
             all_within("--streams", &streams, MAX_COUNT)?;

@@ -3,7 +3,7 @@
 //! A new connection costs one more round trip, as the handshake of TCP does. Threads do the waiting, because the timers
 //! of tokio have steps of a millisecond.
 //!
-//! During a partition, the proxy discards the bytes of the connections that its filter blocks.
+//! During a fault, the proxy closes the connections that its filter blocks, or discards their bytes.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     Binaries,
-    filter::{Filter, Gate},
+    filter::{Effect, Filter, Gate},
 };
 use crate::clock::{self, Moment};
 
@@ -63,6 +63,9 @@ impl Delay {
             let Ok(member) = TcpStream::connect(&self.back) else { continue };
             caller.set_nonblocking(false)?;
             let gate = Arc::new(Gate::new(Arc::clone(&self.filter), &caller));
+            if gate.effect() == Some(Effect::Close) {
+                continue;
+            }
             for (from, to) in [(&caller, &member), (&member, &caller)] {
                 to.set_nodelay(true)?;
                 pass_on(from.try_clone()?, to.try_clone()?, self.round_trip, Arc::clone(&gate));
@@ -82,11 +85,15 @@ fn pass_on(mut from: TcpStream, mut to: TcpStream, round_trip: Duration, gate: A
     });
     thread::spawn(move || {
         // Either side may end the connection, and the other one is told by the shutdown.
-        let _ = pieces.iter().filter(|_| gate.is_open()).try_for_each(|(read_at, bytes)| {
-            thread::sleep((round_trip / 2).saturating_sub(read_at.passed()));
-            to.write_all(&bytes)
+        let _ = pieces.iter().try_for_each(|(read_at, bytes)| match gate.effect() {
+            Some(Effect::Discard) => Ok(()),
+            Some(Effect::Close) => Err(io::ErrorKind::ConnectionReset.into()),
+            None => {
+                thread::sleep((round_trip / 2).saturating_sub(read_at.passed()));
+                to.write_all(&bytes)
+            }
         });
-        if gate.is_open() {
+        if gate.effect() != Some(Effect::Discard) {
             to.shutdown(Shutdown::Both).ok();
         }
     });

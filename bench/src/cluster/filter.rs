@@ -1,4 +1,4 @@
-//! Decides which connections a peer proxy still forwards during a partition.
+//! Decides which connections a peer proxy still forwards during a fault.
 //!
 //! All members connect from the same address, and TLS hides what they send. The filter therefore identifies a caller by
 //! the process that owns its socket. It blocks a caller that it cannot identify.
@@ -7,8 +7,8 @@ use std::{
     fs,
     net::TcpStream,
     sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
     },
 };
 
@@ -19,21 +19,31 @@ pub(super) enum Block {
     FromProcess(u32),
 }
 
+/// What happens to a blocked connection.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Effect {
+    Discard,
+    Close,
+}
+
 /// The filter of one proxy. It allows everything at first.
 #[derive(Debug, Default)]
 pub(super) struct Filter {
-    block: OnceLock<Block>,
-    has_blocked: AtomicBool,
+    /// The number of changes so far, and the rule in force.
+    rule: Mutex<(u64, Option<(Block, Effect)>)>,
+    blocked: AtomicU64,
 }
 
 impl Filter {
-    /// Blocks both open and future connections. Only the first call has an effect.
-    pub(super) fn block(&self, block: Block) {
-        self.block.get_or_init(|| block);
+    /// Sets the rule for both open and future connections.
+    pub(super) fn set(&self, rule: Option<(Block, Effect)>) {
+        let mut current = self.rule.lock().unwrap_or_else(PoisonError::into_inner);
+        *current = (current.0 + 1, rule);
     }
 
-    pub(super) fn has_blocked(&self) -> bool {
-        self.has_blocked.load(Ordering::Relaxed)
+    /// Returns the number of connections that were blocked.
+    pub(super) fn blocked(&self) -> u64 {
+        self.blocked.load(Ordering::Relaxed)
     }
 }
 
@@ -43,25 +53,31 @@ pub(super) struct Gate {
     filter: Arc<Filter>,
     /// The ports of the caller and of the proxy. `None` if the caller has disconnected already.
     ports: Option<[u16; 2]>,
-    is_open: OnceLock<bool>,
+    /// The number of the last rule that was applied, and its result.
+    decided: Mutex<(u64, Option<Effect>)>,
 }
 
 impl Gate {
     pub(super) fn new(filter: Arc<Filter>, accepted: &TcpStream) -> Self {
         let addresses = accepted.peer_addr().ok().zip(accepted.local_addr().ok());
-        Self { filter, ports: addresses.map(|(from, to)| [from.port(), to.port()]), is_open: OnceLock::new() }
+        Self { filter, ports: addresses.map(|(from, to)| [from.port(), to.port()]), decided: Mutex::default() }
     }
 
-    pub(super) fn is_open(&self) -> bool {
-        let Some(block) = self.filter.block.get() else { return true };
-        *self.is_open.get_or_init(|| {
-            let is_open = match *block {
-                Block::All => false,
-                Block::FromProcess(pid) => self.is_from(pid) == Some(false),
+    /// Returns `None` if the connection is not blocked.
+    pub(super) fn effect(&self) -> Option<Effect> {
+        let (number, rule) = *self.filter.rule.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut decided = self.decided.lock().unwrap_or_else(PoisonError::into_inner);
+        if decided.0 < number {
+            let applies = |(block, _): &(Block, Effect)| match *block {
+                Block::All => true,
+                Block::FromProcess(pid) => self.is_from(pid) != Some(false),
             };
-            self.filter.has_blocked.fetch_or(!is_open, Ordering::Relaxed);
-            is_open
-        })
+            let effect = rule.filter(applies).map(|(_, effect)| effect);
+            self.filter.blocked.fetch_add(effect.is_some().into(), Ordering::Relaxed);
+            // A stream that has lost bytes cannot continue.
+            *decided = (number, effect.or(decided.1.map(|_| Effect::Close)));
+        }
+        decided.1
     }
 
     fn is_from(&self, pid: u32) -> Option<bool> {

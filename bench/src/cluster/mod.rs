@@ -5,6 +5,7 @@ mod certificates;
 mod counters;
 mod delay;
 mod etcd;
+mod faults;
 mod filter;
 mod http;
 mod partition;

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     Cluster, MEMBERS, Status,
-    filter::{Block, Filter},
+    filter::{Block, Effect, Filter},
 };
 
 /// The time that a member has to report its state, and that the follower has to notice the partition.
@@ -33,7 +33,7 @@ impl Cluster {
         let pid = self.members[follower].child.as_ref().context("this program did not start the follower")?.id();
         let term = timeout(TIMEOUT, self.status(&self.members[leader])).await??.term;
         for (at, filter) in filters.iter().enumerate() {
-            filter.block(if at == follower { Block::All } else { Block::FromProcess(pid) });
+            filter.set(Some((if at == follower { Block::All } else { Block::FromProcess(pid) }, Effect::Discard)));
         }
 
         let noticed = async {
@@ -55,8 +55,8 @@ impl Cluster {
             !after.ready && after.index == before.index && after.index < ahead.index,
             "the partition did not hold: the follower went from {before:?} to {after:?}, and its peer is at {ahead:?}"
         );
-        let blocking = filters.iter().filter(|filter| filter.has_blocked()).count();
-        ensure!(filters[follower].has_blocked() && blocking > 1, "the partition did not block both directions");
+        let blocking = filters.iter().filter(|filter| filter.blocked() > 0).count();
+        ensure!(filters[follower].blocked() > 0 && blocking > 1, "the partition did not block both directions");
         Ok(result)
     }
 

@@ -18,6 +18,7 @@ mod restart;
 mod steady;
 mod storm;
 mod succession;
+pub(crate) mod terms;
 
 use std::time::Duration;
 
@@ -84,6 +85,8 @@ pub(crate) enum Case {
     Succession(Succession),
     /// The time from `kill -9` of a leader's process until its successor leads.
     Kills(Kills),
+    /// The terms that leaders with short leases lose through faults of one replica.
+    Terms(terms::Terms),
     /// No load at all.
     Idle,
 }
@@ -99,6 +102,7 @@ impl Case {
             | Self::Million(_)
             | Self::Restart { .. }
             | Self::Kube(_)
+            | Self::Terms(_)
             | Self::Reconnect { .. }
             | Self::Endurance { .. } => target == Target::Tenure,
             Self::Contend { claim, .. } => target == Target::Tenure || *claim != Claim::Never,
@@ -114,6 +118,7 @@ impl Case {
             Self::MostHolders { most, .. } => holders::prepare(binaries, holders::within_descriptors(*most)),
             Self::Succession(case) => case.prepare(binaries),
             Self::Kills(_) => Kills::prepare(binaries),
+            Self::Terms(case) => case.prepare(binaries),
             Self::Distance(round_trip) => Ok(Binaries { round_trip: *round_trip, ..binaries.clone() }),
             _ => Ok(binaries.clone()),
         }
@@ -188,6 +193,7 @@ impl Case {
                 )
             }
             Self::Kube(case) => case.what(),
+            Self::Terms(case) => case.what(),
             Self::Reconnect { clients, lease } => format!(
                 "kill -9 of the raft leader under {clients} TLS clients with leases of {lease:?}; latency is from the kill to each one's next renewal"
             ),
@@ -231,6 +237,7 @@ impl Case {
             self,
             Self::Failover { .. }
                 | Self::Transfer { .. }
+                | Self::Terms(_)
                 | Self::Million(_)
                 | Self::Holders { .. }
                 | Self::MostHolders { .. }
@@ -270,6 +277,7 @@ impl Case {
             Self::MostHolders { most, lease } => holders::most(what, cluster, most, lease).await,
             Self::Succession(case) => case.run(what, cluster).await,
             Self::Kills(case) => case.run(what, cluster).await,
+            Self::Terms(case) => case.run(what, cluster).await,
             Self::Idle => idle::run(what, cluster, plan).await,
             Self::Reads { leases } => reads::run(what, cluster, leases, plan).await,
         }
