@@ -38,6 +38,8 @@ DURATIONS_MS = (1000, 2000)
 FAULT_SECONDS = 2.2
 # The firewall tells the replicas apart by their group ids, which follow this one.
 FIRST_GROUP = 61000
+# Linux may share the cores by session, and then `nice` protects no process from the other work of the machine.
+OWN_SESSION = "setsid"
 ERROR_LINES = 4
 RANDOM = random.Random(os.environ.get("TENURE_TEST_SEED", "0"))
 
@@ -49,7 +51,7 @@ class Replicas(SecureCluster):
         super().__init__(FAILOVERS)
 
     def spawn(self, node: int, command: list[str], **options: Any) -> subprocess.Popen[bytes]:
-        return subprocess.Popen(command, group=FIRST_GROUP + node, **options)
+        return subprocess.Popen([OWN_SESSION, *command], group=FIRST_GROUP + node, **options)
 
     def copy_logs(self, folder: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
@@ -136,7 +138,7 @@ class Leader:
         self.client, self.duration_ms = program.name, duration_ms
         name = f"{program.name}-{duration_ms}-{number}"
         endpoints = replicas.env["TENURE_ENDPOINTS"] if program.speaks_grpc else ",".join(replicas.urls)
-        command = [*program.command, endpoints, name, name, str(duration_ms), "none"]
+        command = [OWN_SESSION, *program.command, endpoints, name, name, str(duration_ms), "none"]
         self.app = App(name, command, replicas.dir, env=replicas.credentials | {"ELECTION_STEP_MS": "50"})
         self._token = 0
 
