@@ -218,6 +218,12 @@ tests:
       - { series: 'tenure_connections_limit{job="tenure-sound",instance="a",port="kube"}', values: 100x40 }
       - { series: 'tenure_connections{job="tenure-sound",instance="b",port="kube"}', values: 40x40 }
       - { series: 'tenure_connections_limit{job="tenure-sound",instance="b",port="kube"}', values: 100x40 }
+      - { series: 'tenure_connections{job="tenure-standbys",instance="a",port="kube"}', values: 95x40 }
+      - { series: 'tenure_connections_standby{job="tenure-standbys",instance="a",port="kube"}', values: 45x40 }
+      - { series: 'tenure_connections_limit{job="tenure-standbys",instance="a",port="kube"}', values: 100x40 }
+      - { series: 'tenure_connections{job="tenure-standbys",instance="b",port="kube"}', values: 95x40 }
+      - { series: 'tenure_connections_standby{job="tenure-standbys",instance="b",port="kube"}', values: 45x40 }
+      - { series: 'tenure_connections_limit{job="tenure-standbys",instance="b",port="kube"}', values: 100x40 }
       - { series: 'tenure_connections{job="tenure-alone",instance="a",port="kube"}', values: 60x40 }
       - { series: 'tenure_connections_limit{job="tenure-alone",instance="a",port="kube"}', values: 100x40 }
     promql_expr_test:

@@ -59,6 +59,8 @@ pub(crate) struct Additions {
     pub(crate) stays_learner: bool,
     /// True if no renewal waits for others to share its log entry.
     pub(crate) immediate_renewals: bool,
+    /// True if the replica neither announces nor accepts standby connections.
+    pub(crate) rejects_standbys: bool,
     /// The largest number of connections to each of the ports `client` and `kube`. `None`: it follows the memory.
     pub(crate) connections: Option<u64>,
 }

@@ -144,8 +144,10 @@ impl Sockets {
             sockets.extras.failover =
                 Some(tried.with_context(|| format!("cannot listen on {addr} ({})", source("failover")))?);
         }
-        let Additions { front_proxy, stays_learner, immediate_renewals, connections, .. } = settings.additions.clone();
-        sockets.extras = Extras { front_proxy, stays_learner, immediate_renewals, connections, ..sockets.extras };
+        let Additions { front_proxy, stays_learner, immediate_renewals, rejects_standbys, connections, .. } =
+            settings.additions.clone();
+        sockets.extras =
+            Extras { front_proxy, stays_learner, immediate_renewals, rejects_standbys, connections, ..sockets.extras };
         sockets.extras.console_urls =
             crate::config::published_urls(&std::env::var("TENURE_CONSOLE_URLS").unwrap_or_default());
         Ok(sockets)

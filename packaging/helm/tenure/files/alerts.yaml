@@ -161,14 +161,16 @@ groups:
         annotations:
           summary: A namespace may soon be full. Delete leases, or run `tenure cluster limits`.
       - alert: TenureConnectionsNearLimit
-        expr: tenure_connections > 0.9 * tenure_connections_limit
+        expr: (tenure_connections - tenure_connections_standby or tenure_connections) > 0.9 * tenure_connections_limit
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: A port has nearly all its connections. Let clients share theirs, or allow more open files.
       - alert: TenureNoRoomForFailover
         expr: >-
-          sum by (job, port) (tenure_connections{port=~"client|kube"})
+          sum by (job, port) (
+            tenure_connections{port=~"client|kube"} - tenure_connections_standby or tenure_connections{port=~"client|kube"}
+          )
           > sum by (job, port) (tenure_connections_limit) - max by (job, port) (tenure_connections_limit)
           and count by (job, port) (tenure_connections_limit) > 1
         for: 10m

@@ -27,7 +27,9 @@ use super::{Service, access::AccessInfo, cluster::Cluster, health::Health, lease
 use crate::{
     api::access::{Access, AccessLayer},
     ports::{
-        admission::{self, BodyRule, Budget, Busy, CallsLayer, HTTP2_PREFACE_BYTES, NewCalls, Port, Rules},
+        admission::{
+            self, BodyRule, Budget, Busy, CallsLayer, HTTP2_PREFACE_BYTES, NewCalls, Port, Rules, StandbyPaths,
+        },
         net::Incoming,
     },
 };
@@ -76,6 +78,7 @@ pub(crate) fn rules(connections: usize, per_source: Option<usize>) -> Rules {
         busy: Busy::WithCalls,
         unfinished: UNFINISHED_BYTES,
         calls: MAX_CALLS,
+        standby: Some(StandbyPaths { renew: "/tenure.v1.LeaseService/Renew", mark: "/grpc.health.v1.Health/Check" }),
     }
 }
 

@@ -61,6 +61,7 @@ pub(crate) fn rules(connections: usize) -> Rules {
         // Only the console accepts bodies, which are small.
         unfinished: Budget { connection: 0, source: 0, port: 0 },
         calls: usize::MAX,
+        standby: None,
     }
 }
 

@@ -58,8 +58,8 @@ impl BrowserGuard {
     pub(crate) fn watching(self: &Arc<Self>, incoming: Incoming) -> Incoming {
         let guard = Arc::clone(self);
         Box::pin(incoming.inspect_ok(move |conn| {
-            if let Some(port) = conn.local_port {
-                guard.port.get_or_init(|| port);
+            if let Some(local) = conn.local {
+                guard.port.get_or_init(|| local.port());
             }
         }))
     }

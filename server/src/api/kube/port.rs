@@ -22,7 +22,7 @@ use crate::{
         grpc::{Service, old_sdks, own_services, status},
     },
     ports::{
-        admission::{self, BodyRule, Budget, Busy, NewCalls, Port, Rules},
+        admission::{self, BodyRule, Budget, Busy, NewCalls, Port, Rules, StandbyPaths},
         net::Incoming,
     },
 };
@@ -69,6 +69,7 @@ pub(crate) fn rules(connections: usize, per_source: Option<usize>) -> Rules {
         busy: Busy::WithCalls,
         unfinished: UNFINISHED_BYTES,
         calls: MAX_CALLS,
+        standby: Some(StandbyPaths { renew: "/v1/renew", mark: "/livez" }),
     }
 }
 

@@ -193,6 +193,7 @@ impl Sources {
             page.by(name, help, "port", self.ports.iter().map(|port| (port.rules.port, value(port) as u64)));
         };
         by_port("connections", "Number of connections open on a port", Port::open);
+        by_port("connections_standby", "Number of the open connections of a port that are standbys", Port::standbys);
         by_port("connections_limit", "Greatest number of connections of a port", |port| port.rules.connections);
         by_port("unfinished_request_bytes", "Bytes of requests that have arrived only in part", Port::unfinished);
     }

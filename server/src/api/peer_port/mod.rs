@@ -81,6 +81,7 @@ pub(crate) fn rules(connections: usize) -> Rules {
         unfinished: MAX_UNFINISHED,
         // Connections and streams bound the calls already.
         calls: usize::MAX,
+        standby: None,
     }
 }
 

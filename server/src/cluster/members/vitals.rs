@@ -95,7 +95,7 @@ impl Members {
         let record = self.vitals.lock();
         let use_of = |port: &Arc<Port>| PortUse {
             name: port.rules.port.to_owned(),
-            connections: port.open() as u64,
+            connections: port.open().saturating_sub(port.standbys()) as u64,
             limit: port.rules.connections as u64,
         };
         Vitals {

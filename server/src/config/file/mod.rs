@@ -80,6 +80,9 @@ struct Document {
     /// Whether a renewal that is not urgent may wait up to 100 ms to share a log entry with others, which saves CPU.
     /// Default: true.
     batch_renewals: Option<bool>,
+    /// Whether holders that connect directly over TLS may keep an idle connection to this replica, so that they need no
+    /// handshake when their own replica fails. Default: true.
+    standby_connections: Option<bool>,
     /// The host name in the identity lease. Set it if the machine's host name changes at every start. Default: the
     /// machine's host name.
     host_name: Option<Spanned<String>>,
@@ -313,7 +316,14 @@ fn scale(source: &Source<'_>, document: &Document) -> Result<Additions, ConfigEr
     }
     let connections = connections.map(|most| *most.get_ref());
     let immediate_renewals = document.batch_renewals == Some(false);
-    Ok(Additions { stays_learner: learner.is_some(), immediate_renewals, connections, ..Additions::default() })
+    let rejects_standbys = document.standby_connections == Some(false);
+    Ok(Additions {
+        stays_learner: learner.is_some(),
+        immediate_renewals,
+        rejects_standbys,
+        connections,
+        ..Additions::default()
+    })
 }
 
 /// Checks the address of the failover port. Its number must be known, because the port is bound again and again.

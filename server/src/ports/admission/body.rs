@@ -225,6 +225,7 @@ mod tests {
             busy: Busy::WithCalls,
             unfinished: bytes,
             calls: 9,
+            standby: None,
         };
         Port::new(rules)
     }

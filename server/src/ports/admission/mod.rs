@@ -4,6 +4,7 @@
 //! of the source address with the most connections, the one that has been idle longest. Only when none is idle is the
 //! new connection refused. So neither many silent connections nor one host with many connections keeps others out, and
 //! a call under way is never disturbed. On the ports for clients, the connections of newcomers and holders are not idle.
+//! Standby connections are replaced before all others.
 //!
 //! [`CallsLayer`] limits requests: the length of a message, the time it may take to arrive, and the memory for
 //! unfinished messages of a connection, a source address and the port.
@@ -21,6 +22,7 @@ mod connection_limits;
 mod port;
 mod scheduler;
 mod source;
+mod standby;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -36,6 +38,7 @@ pub(crate) use connection_limits::ConnectionLimits;
 pub(crate) use port::{CallUnderWay, Caller, CountedMemory, Port, Totals};
 pub(crate) use scheduler::{NewCalls, serve, serve_both_versions};
 pub(crate) use source::{Source, SourceKey, may_have};
+pub(crate) use standby::StandbyPaths;
 
 /// The limits of the connections and requests of one port.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +62,8 @@ pub(crate) struct Rules {
     /// The greatest number of calls under way. One source address may have a third as many as there is room for, which
     /// is a quarter of all if it is alone.
     pub(crate) calls: usize,
+    /// The paths that announce and mark standby connections. `None`: the port has no standbys.
+    pub(crate) standby: Option<StandbyPaths>,
 }
 
 /// Limits for the bytes of request messages that have arrived in part.

@@ -15,6 +15,7 @@ use super::{
     Admitted, Busy, Rules,
     backlog::Backlog,
     source::{Source, may_have},
+    standby::Purpose,
     table::{ConnectionTable, Standing},
     time_share::SourceTime,
 };
@@ -22,13 +23,13 @@ use crate::{
     base::{clock::Clock, log_throttle::LogThrottle},
     ports::{
         certificate_owner::{CertificateOwner, VerifiedOwner},
-        net::{Conn, Incoming},
+        net::{Conn, Incoming, TlsAddress},
     },
 };
 
 /// The time for which a port for clients spares a new connection, so that newcomers do not replace each other before
 /// their first calls are read.
-const NEWCOMER_GRACE: Duration = Duration::from_secs(1);
+pub(super) const NEWCOMER_GRACE: Duration = Duration::from_secs(1);
 /// The time for which it spares a connection after a call that takes or renews a lease. Over HTTP/1.1 a holder has no
 /// call between its renewals. One that renews less often has minutes to find another place.
 const HOLDER_GRACE: Duration = Duration::from_secs(60);
@@ -46,7 +47,7 @@ pub(crate) struct Port {
     pub(crate) rules: Rules,
     /// `None`: the port spares no idle connection.
     clock: Option<Arc<dyn Clock>>,
-    table: Mutex<ConnectionTable>,
+    pub(super) table: Mutex<ConnectionTable>,
     /// True once the port accepts no more connections. It changes under the lock of the table.
     closing: AtomicBool,
     /// The number of connections whose descriptors are open, including evicted ones that have not closed yet.
@@ -112,10 +113,12 @@ pub(super) struct ConnectionState {
     of_source: Arc<Totals>,
     /// The user that was authenticated first on this connection.
     user: OnceLock<ConnectionUser>,
+    pub(super) tls_address: TlsAddress,
+    pub(super) purpose: Purpose,
 }
 
 impl ConnectionState {
-    fn new(id: u64, source: Source, of_source: Arc<Totals>) -> Self {
+    fn new(id: u64, conn: &Conn, source: Source, of_source: Arc<Totals>) -> Self {
         Self {
             id,
             source,
@@ -129,6 +132,8 @@ impl ConnectionState {
             unfinished: AtomicUsize::new(0),
             of_source,
             user: OnceLock::new(),
+            tls_address: Arc::clone(&conn.tls_address),
+            purpose: Purpose::default(),
         }
     }
 
@@ -252,7 +257,7 @@ impl Caller {
         true
     }
 
-    /// Returns the number of connections from this source address, this one included.
+    /// Returns the number of connections from this source address that are not standbys.
     pub(super) fn connections_of_source(&self) -> usize {
         self.connection.of_source.connections.load(Ordering::Relaxed)
     }
@@ -427,6 +432,11 @@ impl Port {
         self.open.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of open connections that are standbys.
+    pub(crate) fn standbys(&self) -> usize {
+        self.table.lock().standbys()
+    }
+
     /// Returns the bytes of requests that have arrived in part.
     pub(crate) fn unfinished(&self) -> usize {
         self.unfinished.load(Ordering::Relaxed)
@@ -448,7 +458,7 @@ impl Port {
     }
 
     /// Keeps a connection from being replaced. It counts from the next [`Port::update`].
-    fn spare(&self, connection: &ConnectionState, time: Duration) {
+    pub(super) fn spare(&self, connection: &ConnectionState, time: Duration) {
         if self.clock.is_some() {
             let until = self.now().saturating_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
             connection.spared_until.fetch_max(until, Ordering::Relaxed);
@@ -461,9 +471,11 @@ impl Port {
     }
 
     /// Brings the table up to date with a connection.
-    fn update(&self, table: &mut ConnectionTable, connection: &ConnectionState) {
+    pub(super) fn update(&self, table: &mut ConnectionTable, connection: &ConnectionState) {
         let spared_until = connection.spared_until.load(Ordering::Relaxed);
-        let standing = if self.rules.busy == Busy::WithCalls && connection.has_calls() {
+        let standing = if connection.purpose.is_standby() {
+            Standing::Standby
+        } else if self.rules.busy == Busy::WithCalls && connection.has_calls() {
             Standing::Busy
         } else if spared_until > self.now() {
             Standing::Spared(spared_until)
@@ -484,17 +496,18 @@ impl Port {
         let is_source_full = of_source >= self.rules.per_source;
         let mut evicted = None;
         if is_source_full || table.len() >= self.rules.connections {
+            let standby = if is_source_full { table.standby_of(&source) } else { table.standby_of_all() };
             let idlest = if is_source_full { table.idlest_of(&source) } else { table.idlest_of_all() };
             // Those that wait for their handshakes look idle, and the idlest of them would have been served next.
             let spares_all = conn.meets_queue && self.clock.is_some();
-            let Some(replaced) = idlest.filter(|_| !spares_all).and_then(|id| table.remove(id)) else {
+            let Some(replaced) = standby.or(idlest.filter(|_| !spares_all)).and_then(|id| table.remove(id)) else {
                 return Admission::Full { source, of_source, in_all: table.len() };
             };
             replaced.evict();
             evicted = Some(replaced.source.clone());
         }
         let id = self.next_event();
-        let connection = table.insert(&source, |totals| ConnectionState::new(id, source.clone(), totals));
+        let connection = table.insert(&source, |totals| ConnectionState::new(id, conn, source.clone(), totals));
         connection.last_busy.store(id, Ordering::Relaxed);
         self.spare(&connection, NEWCOMER_GRACE);
         self.update(&mut table, &connection);

@@ -32,7 +32,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{body::Body, transport::server::Connected as _};
 use tower::{Service, ServiceExt as _};
 
-use super::{Admitted, Caller, backlog::Backlog, time_share::TimeShare, wakeup::Wakeup};
+use super::{Admitted, Caller, backlog::Backlog, standby::WithStandbys, time_share::TimeShare, wakeup::Wakeup};
 use crate::base::clock::Clock;
 
 /// The greatest amount of work of one connection in its turn.
@@ -310,11 +310,11 @@ fn for_connection<S>(
 + 'static
 + use<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Future: Send> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Error: Send, Future: Send> + Clone + Send + 'static,
 {
     // The service is cloned for each call, and a clone of a token takes a lock.
     let closing = Arc::new((caller.clone(), ending));
-    let service = service.clone().map_response(move |mut response: Response<Body>| {
+    let service = WithStandbys(service.clone()).map_response(move |mut response: Response<Body>| {
         let (caller, ending) = &*closing;
         if caller.is_dismissed() {
             // hyper removes this header from a response of HTTP/2.

@@ -23,6 +23,8 @@ pub(super) enum Standing {
     Spared(u64),
     /// It has been idle since this event.
     Idle(u64),
+    /// It is a standby, which is replaced before any idle connection.
+    Standby,
 }
 
 #[derive(Debug, Default)]
@@ -33,6 +35,8 @@ pub(super) struct ConnectionTable {
     spared: BTreeSet<(u64, u64)>,
     /// The source addresses that have an idle connection, the one with the most connections first.
     with_idle: BTreeSet<(Reverse<usize>, Source)>,
+    /// The ids of the standbys.
+    standbys: BTreeSet<u64>,
 }
 
 /// The connections of one source address.
@@ -41,6 +45,8 @@ struct SourceConnections {
     count: usize,
     /// The events since which connections have been idle, with their ids.
     idle: BTreeSet<(u64, u64)>,
+    /// The ids of the standbys.
+    standbys: BTreeSet<u64>,
     totals: Arc<Totals>,
 }
 
@@ -88,11 +94,19 @@ impl ConnectionTable {
             Standing::Busy => false,
             Standing::Spared(until) => self.spared.remove(&(until, id)),
             Standing::Idle(since) => self.change_source(&source, |its| its.idle.remove(&(since, id))),
+            Standing::Standby => {
+                self.standbys.remove(&id);
+                self.change_source(&source, |its| its.standbys.remove(&id))
+            }
         };
         match new {
             Standing::Busy => false,
             Standing::Spared(until) => self.spared.insert((until, id)),
             Standing::Idle(since) => self.change_source(&source, |its| its.idle.insert((since, id))),
+            Standing::Standby => {
+                self.standbys.insert(id);
+                self.change_source(&source, |its| its.standbys.insert(id))
+            }
         };
     }
 
@@ -102,6 +116,20 @@ impl ConnectionTable {
             let since = self.connections[&id].0.last_busy.load(Ordering::Relaxed);
             self.set_standing(id, Standing::Idle(since));
         }
+    }
+
+    pub(super) fn standbys(&self) -> usize {
+        self.standbys.len()
+    }
+
+    /// Returns the oldest standby of this source address.
+    pub(super) fn standby_of(&self, source: &Source) -> Option<u64> {
+        self.sources.get(source)?.standbys.first().copied()
+    }
+
+    /// Returns the oldest standby of the port.
+    pub(super) fn standby_of_all(&self) -> Option<u64> {
+        self.standbys.first().copied()
     }
 
     /// Returns the connection of this source address that has been idle longest.
@@ -120,7 +148,7 @@ impl ConnectionTable {
         let its = self.sources.entry(source.clone()).or_default();
         self.with_idle.remove(&(Reverse(its.count), source.clone()));
         let outcome = change(its);
-        its.totals.connections.store(its.count, Ordering::Relaxed);
+        its.totals.connections.store(its.count - its.standbys.len(), Ordering::Relaxed);
         if its.count == 0 {
             self.sources.remove(source);
         } else if !its.idle.is_empty() {

@@ -20,7 +20,7 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(300);
 
-fn rules(connections: usize, per_source: usize) -> Rules {
+pub(super) fn rules(connections: usize, per_source: usize) -> Rules {
     Rules {
         port: "test",
         connections,
@@ -31,6 +31,7 @@ fn rules(connections: usize, per_source: usize) -> Rules {
         busy: Busy::WithCalls,
         unfinished: Budget { connection: 9, source: 9, port: 9 },
         calls: 100,
+        standby: None,
     }
 }
 
@@ -121,7 +122,7 @@ async fn new_connection_replaces_the_idlest_one_of_the_source_with_most() {
 }
 
 #[derive(Debug, Default)]
-struct ManualClock(AtomicU64);
+pub(super) struct ManualClock(pub(super) AtomicU64);
 
 impl Clock for ManualClock {
     fn readings(&self) -> Readings {

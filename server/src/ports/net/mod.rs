@@ -9,6 +9,7 @@ mod tcp;
 
 use std::{
     fmt, io,
+    net::SocketAddr,
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll},
@@ -28,6 +29,9 @@ use crate::{
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Io for T {}
 
+/// The local address of an accepted connection. It is empty until a TLS handshake has succeeded on it.
+pub(crate) type TlsAddress = Arc<OnceLock<SocketAddr>>;
+
 /// One connection.
 pub struct Conn {
     io: Box<dyn Io>,
@@ -35,8 +39,9 @@ pub struct Conn {
     pub peer: String,
     /// The owner of the other side's certificate. Empty until it is verified, and for ever if there is none.
     pub(crate) owner: VerifiedOwner,
-    /// The port on this side, if [`accept`] has accepted the connection.
-    pub(crate) local_port: Option<u16>,
+    /// The address on this side, if [`accept`] has accepted the connection.
+    pub(crate) local: Option<SocketAddr>,
+    pub(crate) tls_address: TlsAddress,
     /// Set if other TLS handshakes of its port had to wait when it arrived.
     pub(crate) meets_queue: bool,
 }
@@ -44,7 +49,14 @@ pub struct Conn {
 impl Conn {
     /// Wraps a stream; `peer` is the address of the other side.
     pub fn new(io: impl Io, peer: impl Into<String>) -> Self {
-        Self { io: Box::new(io), peer: peer.into(), owner: Arc::default(), local_port: None, meets_queue: false }
+        Self {
+            io: Box::new(io),
+            peer: peer.into(),
+            owner: Arc::default(),
+            local: None,
+            tls_address: Arc::default(),
+            meets_queue: false,
+        }
     }
 
     /// Wraps a stream whose other side is known to be this user, without a certificate. It is for simulations, which
@@ -155,11 +167,11 @@ pub(crate) fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> io::R
 
 /// Accepts connections for as long as the stream is polled, even after the process ran out of file descriptors.
 pub fn accept(listener: tokio::net::TcpListener) -> Incoming {
-    let local_port = listener.local_addr().ok().map(|address| address.port());
     Box::pin(futures::stream::unfold((listener, LogThrottle::default()), move |(listener, failures)| async move {
         let conn = match listener.accept().await {
             Ok((stream, peer)) => {
-                stream.set_nodelay(true).map(|()| Conn { local_port, ..Conn::new(stream, dual_stack::caller(peer)) })
+                let local = stream.local_addr().ok();
+                stream.set_nodelay(true).map(|()| Conn { local, ..Conn::new(stream, dual_stack::caller(peer)) })
             }
             Err(error) => {
                 if let Some(times) = failures.record() {

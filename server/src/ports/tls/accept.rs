@@ -109,6 +109,10 @@ impl AcceptedStream {
                         // Only this handshake sets it.
                         let _ = self.owner.set(owner);
                     }
+                    let conn = &stream.get_ref().0.conn;
+                    if let Some(local) = conn.local {
+                        let _ = conn.tls_address.set(local);
+                    }
                     self.state = State::Encrypted(Box::new(stream));
                 }
                 State::Encrypted(stream) => {

@@ -271,7 +271,9 @@ impl PortTls {
     /// time, so that the limits for slow connections hold for it, too.
     pub(crate) fn accept(&self, conn: Conn) -> Conn {
         let (peer, owner) = (conn.peer.clone(), Arc::default());
+        let tls_address = Arc::clone(&conn.tls_address);
         let mut conn = Conn::encrypted(AcceptedStream::new(conn, self.clone(), Arc::clone(&owner)), peer, owner);
+        conn.tls_address = tls_address;
         conn.meets_queue = self.0.places.available_permits() == 0;
         conn
     }

@@ -19,7 +19,7 @@ use crate::{
     },
     config::{ClientSecurity, Config, FrontProxy, Settings, TlsSettings},
     ports::{
-        admission::{ConnectionLimits, Port},
+        admission::{ConnectionLimits, Port, Rules},
         net::{Incoming, TcpConnector},
         tls::{PortTls, TlsRole},
     },
@@ -36,6 +36,7 @@ pub(crate) struct Extras {
     pub(crate) console_urls: Vec<String>,
     pub(crate) stays_learner: bool,
     pub(crate) immediate_renewals: bool,
+    pub(crate) rejects_standbys: bool,
     /// The largest number of connections to each port for clients.
     pub(crate) connections: Option<u64>,
 }
@@ -164,7 +165,10 @@ impl Ports {
         descriptors: Descriptors,
         clock: &Arc<dyn Clock>,
     ) -> anyhow::Result<Self> {
-        let for_clients = |rules| Port::for_clients(rules, Arc::clone(clock));
+        let for_clients = |rules: Rules| {
+            let standby = rules.standby.filter(|_| !extras.rejects_standbys);
+            Port::for_clients(Rules { standby, ..rules }, Arc::clone(clock))
+        };
         let shares = ConnectionLimits::for_descriptors(descriptors.limit, has_kube, extras.connections)?;
         let ports = Self {
             client: for_clients(grpc::rules(shares.clients, config.limits.connections_per_source)),
