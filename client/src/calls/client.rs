@@ -27,6 +27,7 @@ use crate::{
         search_timer::SearchTimer,
         shared::{CompanionTask, Transport},
         silence::{Silence, SilenceListener},
+        standby,
         tls::Tls,
         token::{Token, TokenSource},
     },
@@ -177,6 +178,7 @@ pub struct ClientBuilder {
     token: Option<TokenSource>,
     discover: bool,
     strict_writes: bool,
+    standby_connection: bool,
     silence: SilenceListener,
     guarded: bool,
     guard_socket: Option<PathBuf>,
@@ -195,6 +197,7 @@ impl Default for ClientBuilder {
             token: None,
             discover: false,
             strict_writes: false,
+            standby_connection: true,
             silence: SilenceListener::default(),
             guarded: true,
             guard_socket: None,
@@ -279,6 +282,14 @@ impl ClientBuilder {
         /// its connection breaks or the replica reports an unknown outcome, so that restarts do not fail it. A copy
         /// that a proxy or a replica has forwarded can then still arrive. Default: no.
         strict_writes(strict: bool) => strict_writes = strict;
+        /// Sets whether a client that holds a lease keeps an idle connection to a second replica, so that it needs no
+        /// TLS handshake when its replica fails. It does so only over direct TLS connections to replicas that announce
+        /// room for it. Default: yes.
+        standby_connection(keep: bool) => standby_connection = keep;
+        /// Sets whether TLS handshakes take turns with those of other clients on the runtime. Benchmarks turn this off,
+        /// so that their clients behave like separate processes.
+        #[doc(hidden)]
+        pace_handshakes(pace: bool) => dial.is_unpaced = !pace;
         /// Sets a function that is called when a call has had no answer for a second and is still being tried, so that
         /// a program can say so long before the call fails. It is called once for a call, and once for each
         /// interruption of a watch. It must not block.
@@ -338,6 +349,7 @@ impl ClientBuilder {
             next_address: NEXT_ADDRESS_DELAY,
             handshake: self.attempt_timeout,
         };
+        let keeps_standby = self.standby_connection && self.dial.tls.is_some();
         let endpoints = Endpoints::new(&self.endpoints, self.dial, limits, &random)
             .map_err(|message| Error::misuse("endpoints", message))?;
         let clock = self.clock.clone().map_or_else(|| Arc::clone(HolderClock::system()), HolderClock::shared);
@@ -357,6 +369,9 @@ impl ClientBuilder {
             silence: self.silence,
             warnings: Warnings::default(),
             companion: CompanionTask::new(self.discover.then_some(discovery::spawn)),
+            standby: CompanionTask::new(keeps_standby.then_some(standby::spawn)),
+            announced: None.into(),
+            is_holding: false.into(),
             cleanups: TaskTracker::new(),
             late_releases: Arc::new(Semaphore::new(MAX_RELEASES)),
             guard,

@@ -7,7 +7,7 @@
 use std::{
     cmp::Reverse,
     collections::{BinaryHeap, HashMap, HashSet},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, PoisonError, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -225,6 +225,7 @@ impl Task {
                 self.apply(command);
             }
             self.run_timers(stream);
+            self.transport.is_holding.store(!self.kept.is_empty(), Ordering::Relaxed);
         }
     }
 
@@ -377,6 +378,7 @@ impl Drop for Task {
     /// Ends all holds when the last runtime shuts down: nothing renews them any more, and their guards may live on
     /// in another runtime.
     fn drop(&mut self) {
+        self.transport.is_holding.store(false, Ordering::Relaxed);
         self.kept.values().for_each(|kept| kept.hold.not_renewed());
         // Holds that are still on their way to this task are not renewed either. The channel is closed first, so that
         // the sender of a later one notices by itself.

@@ -7,6 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     future::poll_fn,
+    net::SocketAddr,
     pin::Pin,
     sync::{Arc, Mutex, PoisonError, atomic::Ordering},
     task::{Context, Poll, ready},
@@ -30,6 +31,7 @@ use crate::{
         link::Link,
         retry::{Call, Effect, MAX_BACKOFF, MIN_BACKOFF, Retry},
         shared::{Transport, lease_service},
+        standby::announcement,
     },
 };
 
@@ -164,6 +166,8 @@ struct Attempt {
     is_hedge: bool,
     /// Set if it began outside the schedule of hedges, because no other endpoint was reachable.
     is_fallback: bool,
+    /// The standby announcement in the headers of its response.
+    announced: Option<SocketAddr>,
 }
 
 enum Answers {
@@ -182,7 +186,9 @@ impl Attempt {
         loop {
             match &mut self.answers {
                 Answers::Opening(opening) => {
-                    self.answers = Answers::Open(Box::new(ready!(opening.as_mut().poll(context))?.into_inner()));
+                    let response = ready!(opening.as_mut().poll(context))?;
+                    self.announced = announcement(&self.link, response.metadata());
+                    self.answers = Answers::Open(Box::new(response.into_inner()));
                 }
                 Answers::Open(answers) => {
                     let answer = ready!(Pin::new(&mut **answers).poll_next(context));
@@ -358,8 +364,16 @@ impl Pipeline {
         let answers =
             Answers::Opening(Box::pin(async move { service.renew(UnboundedReceiverStream::new(outbound)).await }));
         let is_hedge = !busy.is_empty();
-        let mut attempt =
-            Attempt { link, sent_flag, requests, answers, outstanding: VecDeque::new(), is_hedge, is_fallback };
+        let mut attempt = Attempt {
+            link,
+            sent_flag,
+            requests,
+            answers,
+            outstanding: VecDeque::new(),
+            is_hedge,
+            is_fallback,
+            announced: None,
+        };
         let sent = self.transport.clock.readings();
         for (number, unanswered) in &self.unanswered {
             attempt.send(*number, &unanswered.message.request, sent);
@@ -401,6 +415,7 @@ impl Pipeline {
             self.transport.search_timer.postpone(&self.transport.random);
         }
         self.transport.answered(&winner.link);
+        self.transport.renewed(winner.announced);
     }
 
     /// Closes an attempt that has failed, and plans the back-off before the one that replaces it.

@@ -10,6 +10,7 @@ use std::{
 
 use tenure_names::{Names, name_in};
 use tokio::sync::Notify;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Channel;
 
 use crate::{
@@ -37,6 +38,8 @@ struct State {
     current: usize,
     /// The number of failures so far.
     failures: u64,
+    /// An open connection to another endpoint, with a guard that tells its task when it is removed.
+    standby: Option<(Link, DropGuard)>,
 }
 
 #[derive(Debug)]
@@ -58,10 +61,6 @@ impl KnownEndpoint {
         let address = checked_address(address)?.to_owned();
         Ok(Self { address, link: None, rank: random.below(usize::MAX), given, unadvertised: false, last_failure: 0 })
     }
-
-    fn link(&mut self) -> Link {
-        self.link.get_or_insert_with(|| Link::new(&self.address)).clone()
-    }
 }
 
 impl State {
@@ -73,19 +72,36 @@ impl State {
         self.all[self.current].link.as_ref() == Some(link)
     }
 
-    /// Returns the endpoint to try next: those that have not failed in their order, then the others in turn. One that
-    /// is silent on a connection of `busy` comes last, because a failure at least ends.
+    /// Returns the connection to an endpoint. If it has none, that is its standby, or else a new one.
+    fn link(&mut self, at: usize) -> Link {
+        if let Some(link) = &self.all[at].link {
+            return link.clone();
+        }
+        let link = self.take_standby(at).unwrap_or_else(|| Link::new(&self.all[at].address));
+        self.all[at].link.insert(link).clone()
+    }
+
+    fn take_standby(&mut self, at: usize) -> Option<Link> {
+        self.standby.take_if(|(link, _)| link.address() == self.all[at].address).map(|(link, _)| link)
+    }
+
+    /// Returns the key by which endpoints are tried: the one with the standby, then those that have not failed in their
+    /// order, then the others in turn. One that is silent on a connection of `busy` comes last, because a failure at
+    /// least ends.
+    fn order(&self, known: &KnownEndpoint, busy: &[Link]) -> impl Ord + use<> {
+        let silent = busy.iter().filter(|link| link.address() == known.address).count();
+        let has_standby = self.standby.as_ref().is_some_and(|(link, _)| link.address() == known.address);
+        (silent, !has_standby, known.last_failure, known.unadvertised, known.rank)
+    }
+
+    /// Returns the endpoint to try next.
     fn next(&self, busy: &[Link]) -> usize {
-        let order = |at: &usize| {
-            let known = &self.all[*at];
-            let silent = busy.iter().filter(|link| link.address() == known.address).count();
-            (silent, known.last_failure, known.unadvertised, known.rank)
-        };
-        (0..self.all.len()).min_by_key(order).unwrap_or_default()
+        (0..self.all.len()).min_by_key(|at| self.order(&self.all[*at], busy)).unwrap_or_default()
     }
 
     /// Notes that the endpoint in use works. The connections to all others close when their calls have ended.
     fn settle(&mut self) {
+        self.take_standby(self.current);
         for (at, known) in self.all.iter_mut().enumerate() {
             if at == self.current {
                 known.last_failure = 0;
@@ -114,7 +130,7 @@ impl Endpoints {
                 all.push(known);
             }
         }
-        let mut state = State { all, current: 0, failures: 0 };
+        let mut state = State { all, current: 0, failures: 0, standby: None };
         state.current = state.next(&[]);
         Ok(Self { state: Mutex::new(state), dial, limits, failures: Arc::default(), moves: Notify::new() })
     }
@@ -148,7 +164,27 @@ impl Endpoints {
     /// Returns the connection in use.
     pub(crate) fn current(&self) -> Link {
         let state = &mut *self.state();
-        state.all[state.current].link()
+        state.link(state.current)
+    }
+
+    /// Returns the endpoints that are not in use, in the order in which a failover would try them.
+    pub(crate) fn alternatives(&self) -> Vec<String> {
+        let state = self.state();
+        let mut others = Vec::from_iter(&state.all);
+        others.remove(state.current);
+        others.sort_by_key(|known| state.order(known, &[]));
+        others.into_iter().map(|known| known.address.clone()).collect()
+    }
+
+    /// Prefers an open connection at the next failover. The token is cancelled when it is no standby any more.
+    pub(crate) fn offer_standby(&self, link: &Link) -> CancellationToken {
+        let taken = CancellationToken::new();
+        self.state().standby = Some((link.clone(), taken.clone().drop_guard()));
+        taken
+    }
+
+    pub(crate) fn withdraw_standby(&self) {
+        self.state().standby = None;
     }
 
     /// Returns a connection for an attempt beside those on `busy`. It is a new one if all endpoints have one of them.
@@ -156,7 +192,7 @@ impl Endpoints {
         let state = &mut *self.state();
         let is_busy = busy.iter().any(|link| link.address() == state.all[state.current].address);
         let at = if is_busy { state.next(busy) } else { state.current };
-        let link = state.all[at].link();
+        let link = state.link(at);
         if busy.contains(&link) { Link::new(link.address()) } else { link }
     }
 
@@ -206,8 +242,14 @@ impl Endpoints {
     pub(crate) fn failed(&self, link: &Link, has_answered: bool) {
         let has_other_addresses = name_in(link.address()).is_some_and(|host| Names::shared().known(host).len() != 1);
         let state = &mut *self.state();
+        if !has_answered && link.is_stale_standby() {
+            // The replica may only have evicted it, so the same endpoint gets a new connection.
+            state.all.iter_mut().for_each(|known| drop(known.link.take_if(|its| its == link)));
+            return;
+        }
         link.avoid_its_address();
         if let Some(at) = state.position(link) {
+            state.take_standby(at);
             state.failures += 1;
             state.all[at].last_failure = state.failures;
         }
@@ -389,6 +431,48 @@ mod tests {
         assert!(new.address() == order[0] && new != busy[0]);
         endpoints.move_to(&new);
         assert_eq!(endpoints.current(), new);
+    }
+
+    #[test]
+    fn failover_and_first_hedge_take_the_standby() {
+        for is_hedge in [false, true] {
+            let endpoints = endpoints(&THREE, 0).unwrap();
+            let (order, first) = (endpoints.in_order(), endpoints.current());
+            assert_eq!(endpoints.alternatives(), order[1..]);
+            let (standby, _) = Link::standby(&order[2]);
+            let taken = endpoints.offer_standby(&standby);
+            endpoints.answered(&first);
+            assert!(!taken.is_cancelled());
+            if !is_hedge {
+                endpoints.failed(&first, false);
+            }
+            assert_eq!(endpoints.beside(&Vec::from_iter(is_hedge.then_some(first))), standby);
+            assert!(taken.is_cancelled());
+            endpoints.failed(&standby, false);
+            assert_ne!(endpoints.current_address(), order[2]);
+        }
+    }
+
+    #[test]
+    fn closed_standby_costs_one_new_connection_to_the_same_replica() {
+        let endpoints = endpoints(&THREE, 0).unwrap();
+        let order = endpoints.in_order();
+        let (standby, closed) = Link::standby(&order[2]);
+        endpoints.offer_standby(&standby);
+        assert_eq!(fail(&endpoints), order[2]);
+        closed.cancel();
+        assert_eq!(fail(&endpoints), order[2]);
+        assert_ne!(endpoints.current(), standby);
+        assert_eq!(fail(&endpoints), order[1]);
+    }
+
+    #[test]
+    fn standby_ends_when_the_client_moves_to_its_replica() {
+        let endpoints = endpoints(&THREE, 0).unwrap();
+        let other = &endpoints.alternatives()[0];
+        let taken = endpoints.offer_standby(&Link::standby(other).0);
+        endpoints.move_to(&Link::new(other));
+        assert!(taken.is_cancelled());
     }
 
     #[test]

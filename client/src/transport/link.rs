@@ -49,6 +49,8 @@ pub(crate) struct Dial {
     pub(crate) make: Option<Arc<MakeChannel>>,
     /// The files for encrypted connections. Without them, connections are not encrypted.
     pub(crate) tls: Option<Tls>,
+    /// Set if TLS handshakes do not wait for those of other clients on the runtime.
+    pub(crate) is_unpaced: bool,
 }
 
 impl fmt::Debug for Dial {
@@ -95,6 +97,8 @@ struct Inner {
     has_answered: AtomicBool,
     /// Ends a connection that is still being made, whose handshake would cost a busy replica for nothing.
     dropped: CancellationToken,
+    /// A token that is cancelled when the first connection ends. Only a link that began as a standby has one.
+    closed: Option<CancellationToken>,
 }
 
 impl Drop for Inner {
@@ -112,12 +116,28 @@ impl PartialEq for Link {
 impl Link {
     /// Makes no connection yet. The address must come from [`checked_address`].
     pub(crate) fn new(address: &str) -> Self {
+        Self::with_token(address, None)
+    }
+
+    /// Makes the link of a standby, and a token that is cancelled when its connection ends.
+    pub(crate) fn standby(address: &str) -> (Self, CancellationToken) {
+        let closed = CancellationToken::new();
+        (Self::with_token(address, Some(closed.clone())), closed)
+    }
+
+    /// Tells whether this is a standby whose connection ended before it had served a call.
+    pub(crate) fn is_stale_standby(&self) -> bool {
+        self.0.closed.as_ref().is_some_and(CancellationToken::is_cancelled) && !self.has_answered()
+    }
+
+    fn with_token(address: &str, closed: Option<CancellationToken>) -> Self {
         Self(Arc::new(Inner {
             address: address.to_owned(),
             channels: PerRuntime::default(),
             in_use: InUse::default(),
             has_answered: AtomicBool::new(false),
             dropped: CancellationToken::new(),
+            closed,
         }))
     }
 
@@ -160,9 +180,9 @@ impl Link {
         let all_steps = limits.lookup.saturating_add(limits.connect).saturating_add(limits.handshake);
         let in_use = Arc::clone(&self.0.in_use);
         let dropped = self.0.dropped.clone();
-        let tls = dial.tls.clone();
+        let (dial, closed) = (dial.clone(), self.0.closed.clone());
         endpoint.connect_timeout(all_steps.saturating_mul(2)).connect_with_connector_lazy(service_fn(move |uri| {
-            let connecting = connect(uri, Arc::clone(&in_use), limits, tls.clone());
+            let connecting = connect(uri, Arc::clone(&in_use), limits, dial.clone(), closed.clone());
             let connecting = dropped.clone().run_until_cancelled_owned(Box::pin(connecting));
             async { connecting.await.unwrap_or_else(|| Err(io::ErrorKind::ConnectionAborted.into())) }
         }))
@@ -194,18 +214,24 @@ impl Link {
 
 /// Connects to one of the addresses of a name. A name may stand for all replicas (a headless service), and one of them
 /// may accept connections but never answer. So each failure of the endpoint makes its address the last.
-async fn connect(uri: Uri, in_use: InUse, limits: Limits, tls: Option<Tls>) -> io::Result<TokioIo<Connection>> {
+async fn connect(
+    uri: Uri,
+    in_use: InUse,
+    limits: Limits,
+    dial: Dial,
+    closed: Option<CancellationToken>,
+) -> io::Result<TokioIo<Connection>> {
     let host = uri.host().unwrap_or_default();
     let address = format!("{host}:{}", uri.port_u16().unwrap_or_default());
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let addresses = Names::shared().resolve(&address, Patience::up_to(limits.lookup)).await?;
-    if tls.is_some() {
+    if dial.tls.is_some() && !dial.is_unpaced {
         handshake_turn().await;
     }
     let count = addresses.len();
     // An address that does not answer at all must leave time for the others.
     let delay = limits.next_address.min(limits.connect / u32::try_from(count).unwrap_or(u32::MAX));
-    let (tls, in_use) = (tls.as_ref(), &in_use);
+    let (tls, in_use) = (dial.tls.as_ref(), &in_use);
     let opening = first_to_open(addresses, delay, |address| async move {
         let stream = tokio::time::timeout(limits.connect, TcpStream::connect(address)).await;
         let stream = stream.map_err(|_| io::ErrorKind::TimedOut)??;
@@ -220,7 +246,10 @@ async fn connect(uri: Uri, in_use: InUse, limits: Limits, tls: Option<Tls>) -> i
     tokio::time::timeout(limits.connect.saturating_add(limits.handshake), opening)
         .await
         .map_err(|_| io::ErrorKind::TimedOut)?
-        .map(TokioIo::new)
+        .map(|mut connection| {
+            connection.open = closed.map(CancellationToken::drop_guard);
+            TokioIo::new(connection)
+        })
 }
 
 #[cfg(test)]

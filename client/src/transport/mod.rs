@@ -9,6 +9,7 @@ pub(crate) mod retry;
 pub(crate) mod search_timer;
 pub(crate) mod shared;
 pub(crate) mod silence;
+pub(crate) mod standby;
 pub(crate) mod tls;
 pub(crate) mod token;
 pub(crate) mod watchdog;

@@ -3,6 +3,7 @@
 //! Calls, retries and background tasks build on this file, which knows none of them.
 
 use std::{
+    net::SocketAddr,
     sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
     time::Duration,
 };
@@ -57,6 +58,12 @@ pub(crate) struct Transport {
     pub(crate) silence: SilenceListener,
     pub(crate) warnings: Warnings,
     pub(crate) companion: CompanionTask,
+    /// The task that keeps a standby connection.
+    pub(crate) standby: CompanionTask,
+    /// The standby announcement of the last renewal, if its connection was direct.
+    pub(crate) announced: Mutex<Option<SocketAddr>>,
+    /// Set while the client renews at least one lease.
+    pub(crate) is_holding: AtomicBool,
     /// Background calls that release a place in a queue, or a grant that no handle took over.
     pub(crate) cleanups: TaskTracker,
     /// Limits the releases that are repeated until a replica answers.
@@ -79,6 +86,16 @@ impl CompanionTask {
     pub(crate) fn new(spawn: Option<Spawn>) -> Self {
         Self { spawn, running: Mutex::default() }
     }
+
+    /// Starts the task, unless there is none or it runs already. Must be called on a tokio runtime.
+    pub(crate) fn run(&self, transport: &Arc<Transport>) {
+        let Some(spawn) = self.spawn else { return };
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        // A task ends early when the runtime that carried it was shut down.
+        if running.as_ref().is_none_or(JoinHandle::is_finished) {
+            *running = Some(spawn(transport));
+        }
+    }
 }
 
 impl Drop for CompanionTask {
@@ -98,12 +115,7 @@ impl Transport {
 
     /// Starts the companion task, unless there is none or it runs already. Must be called on a tokio runtime.
     pub(crate) fn run_companion(self: &Arc<Self>) {
-        let Some(spawn) = self.companion.spawn else { return };
-        let mut running = self.companion.running.lock().unwrap_or_else(PoisonError::into_inner);
-        // A task ends early when the runtime that carried it was shut down.
-        if running.as_ref().is_none_or(JoinHandle::is_finished) {
-            *running = Some(spawn(self));
-        }
+        self.companion.run(self);
     }
 }
 

@@ -79,7 +79,9 @@ async fn run(channel: Channel, heard: Arc<Notify>, silent: CancellationToken) {
             continue;
         }
         let sent = SentFlag::default();
-        let answer = timeout(PING_TIMEOUT, ping(AttemptChannel::new(channel.clone(), None, sent.clone()))).await;
+        // Any outcome will do, because a connection that breaks ends its streams by itself.
+        let ping = response_headers(AttemptChannel::new(channel.clone(), None, sent.clone()), health_check());
+        let answer = timeout(PING_TIMEOUT, ping).await;
         // A ping that was never sent proves nothing: the connection has as many streams as the replica allows.
         if answer.is_err() && sent.may_have_been_seen() {
             return silent.cancel();
@@ -87,18 +89,22 @@ async fn run(channel: Channel, heard: Arc<Notify>, silent: CancellationToken) {
     }
 }
 
-/// Waits for any answer to a health check. A connection that breaks ends its streams by itself.
-async fn ping(channel: AttemptChannel) {
+/// Returns a health check, which needs no credentials.
+pub(crate) fn health_check() -> http::Request<Body> {
     /// The frame of a message without fields.
     const EMPTY: Bytes = Bytes::from_static(&[0; 5]);
-    let request = http::Request::post("/grpc.health.v1.Health/Check")
+    http::Request::post("/grpc.health.v1.Health/Check")
         .header(http::header::CONTENT_TYPE, "application/grpc")
         .header(http::header::TE, "trailers")
         .version(http::Version::HTTP_2)
         .body(Body::new(http_body_util::Full::new(EMPTY)))
-        .expect("all parts are constant");
-    if let Ok(response) = channel.oneshot(request).await {
-        // A stream that is dropped before its end is reset, and servers end connections with too many resets.
-        let _ = http_body_util::BodyExt::collect(response.into_body()).await;
-    }
+        .expect("all parts are constant")
+}
+
+/// Sends a request, reads any response to its end, and returns its headers.
+pub(crate) async fn response_headers(channel: AttemptChannel, request: http::Request<Body>) -> Option<http::HeaderMap> {
+    let (head, body) = channel.oneshot(request).await.ok()?.into_parts();
+    // A stream that is dropped before its end is reset, and servers end connections with too many resets.
+    let _ = http_body_util::BodyExt::collect(body).await;
+    Some(head.headers)
 }

@@ -24,6 +24,7 @@ use tokio::{
     net::TcpStream,
 };
 use tokio_rustls::TlsConnector;
+use tokio_util::sync::DropGuard;
 
 use self::{
     pem::{PemFile, PemSource},
@@ -197,7 +198,13 @@ impl Tls {
         match TlsConnector::from(config).connect(name, stream).await {
             Ok(stream) => {
                 let offers_grpc = stream.get_ref().1.alpn_protocol().is_some();
-                Ok(Connection { stream: Box::new(stream), is_encrypted: true, offers_grpc, has_answered: false })
+                Ok(Connection {
+                    stream: Box::new(stream),
+                    is_encrypted: true,
+                    offers_grpc,
+                    has_answered: false,
+                    open: None,
+                })
             }
             // Without an error of TLS the connection has broken, which a replica that stops does, too.
             Err(error) if error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>()) => {
@@ -272,11 +279,13 @@ pub(crate) struct Connection {
     offers_grpc: bool,
     /// Set once the first read has ended.
     has_answered: bool,
+    /// A guard that is dropped when the connection ends, before its calls fail.
+    pub(crate) open: Option<DropGuard>,
 }
 
 impl Connection {
     pub(crate) fn plain(stream: TcpStream) -> Self {
-        Self { stream: Box::new(stream), is_encrypted: false, offers_grpc: false, has_answered: false }
+        Self { stream: Box::new(stream), is_encrypted: false, offers_grpc: false, has_answered: false, open: None }
     }
 
     /// Returns the reason for which the server has refused the client, if the first read says so.
@@ -318,6 +327,9 @@ impl AsyncRead for Connection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buf));
+        if buf.filled().len() == before && buf.remaining() > 0 {
+            self.open = None;
+        }
         if self.has_answered {
             return Poll::Ready(read);
         }

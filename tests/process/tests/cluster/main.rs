@@ -21,5 +21,6 @@ mod server_identity;
 mod sharing;
 mod shedding;
 mod shipped_scripts;
+mod standby;
 mod status;
 mod watches;

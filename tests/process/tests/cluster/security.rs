@@ -16,7 +16,7 @@ use tokio::{process::Command, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 /// A folder of certificates, as `tenured cert` makes it.
-struct Certificates(PathBuf);
+pub(crate) struct Certificates(pub(crate) PathBuf);
 
 pub(crate) async fn tenured(args: &[&str]) -> anyhow::Result<String> {
     let made = Command::new(binaries::tenured()?).args(args).output().await?;
@@ -25,7 +25,7 @@ pub(crate) async fn tenured(args: &[&str]) -> anyhow::Result<String> {
 }
 
 impl Certificates {
-    async fn new(dir: PathBuf) -> anyhow::Result<Self> {
+    pub(crate) async fn new(dir: PathBuf) -> anyhow::Result<Self> {
         let certificates = Self(dir);
         tenured(&["cert", "init", "--dir", certificates.dir()]).await?;
         certificates.renew().await?;
@@ -43,7 +43,7 @@ impl Certificates {
     }
 
     /// Adds the section for all ports to the configuration of a replica, or replaces it.
-    fn configure(&self, config: &Path, id: u64, mode: &str, more: &str) -> anyhow::Result<()> {
+    pub(crate) fn configure(&self, config: &Path, id: u64, mode: &str, more: &str) -> anyhow::Result<()> {
         let text = fs::read_to_string(config)?;
         let kept = text.split("\n[security]").next().unwrap_or_default();
         let dir = self.dir();
@@ -53,7 +53,7 @@ impl Certificates {
         Ok(fs::write(config, format!("{kept}{section}"))?)
     }
 
-    fn tls(&self) -> Tls {
+    pub(crate) fn tls(&self) -> Tls {
         Tls::new(self.0.join("ca.pem")).certificate(self.0.join("user-alice.pem"), self.0.join("user-alice.key"))
     }
 
