@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 
 use crate::{
     against::Against, apiserver::Apiserver, cluster::Target, compare::Compare, connect::TlsFiles, jobs::Jobs,
-    scenario::holders::Hold, shards::Shards, sharing::Sharing,
+    scenario::generators::Hold, shards::Shards, sharing::Sharing,
 };
 
 /// Measure a Tenure cluster under load, and etcd under the same load.
@@ -94,12 +94,18 @@ pub(crate) enum Command {
     /// Kill the raft leader with kill -9 under many clients of the SDK, each with a certificate, a connection and a
     /// lease. This implies --secure.
     Reconnect {
-        /// Number of clients.
+        /// Number of clients. The replicas that survive need descriptors for all of them.
         #[arg(long, default_value_t = 10_000)]
         clients: usize,
         /// Duration of each lease in milliseconds; it is renewed three times in it.
         #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1_000..=600_000))]
         lease_ms: u64,
+        /// Let the clients keep no standby connections.
+        #[arg(long)]
+        no_standby: bool,
+        /// Number of learners that serve clients beside the three voters.
+        #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=6))]
+        learners: u8,
     },
     /// Kill the raft leader with kill -9 under very many clients of the SDK, each with a connection and a lease, and
     /// with --secure a certificate. In etcd they send LeaseKeepAlive, and connect to every member if `ulimit -Hn`
@@ -116,7 +122,7 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 15_000, value_parser = clap::value_parser!(u64).range(1_000..=600_000))]
         lease_ms: u64,
     },
-    /// Be some of the clients of `holders`.
+    /// Be some of the clients of `holders` or `reconnect`.
     #[command(hide = true)]
     Hold(Hold),
     /// Be one of the processes of `succession --kills`.

@@ -225,9 +225,10 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             };
             Ok(waiters.into_iter().map(|waiters| Case::Contend { waiters, connections, claim }).collect())
         }
-        Command::Reconnect { clients, lease_ms } => {
-            within("--clients", clients, 20_000)?;
-            Ok(vec![Case::Reconnect { clients, lease: Duration::from_millis(lease_ms) }])
+        Command::Reconnect { clients, lease_ms, no_standby, learners } => {
+            within("--clients", clients, 200_000)?;
+            let (lease, learners) = (Duration::from_millis(lease_ms), learners.into());
+            Ok(vec![Case::Reconnect(scenario::reconnect::Reconnect { clients, lease, standby: !no_standby, learners })])
         }
         Command::Endurance { minutes, clients, connections } => {
             ensure!((0.01..=1_440.0).contains(&minutes), "--minutes must be 0.01 to 1440, not {minutes}");

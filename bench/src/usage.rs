@@ -10,7 +10,10 @@ pub(crate) const SPARE_FILES: u64 = 1_000;
 
 /// Returns the user and system time of a process so far, including threads that have ended.
 pub(crate) fn cpu(pid: u32) -> anyhow::Result<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    cpu_in(&fs::read_to_string(format!("/proc/{pid}/stat"))?)
+}
+
+fn cpu_in(stat: &str) -> anyhow::Result<Duration> {
     // The name may contain anything, but it ends with the last parenthesis.
     let fields: Vec<&str> = stat.rsplit_once(')').context("a name in parentheses")?.1.split_whitespace().collect();
     let ticks: u64 =
@@ -21,6 +24,47 @@ pub(crate) fn cpu(pid: u32) -> anyhow::Result<Duration> {
 /// Returns the CPU time of several processes together.
 pub(crate) fn cpu_of_all(pids: &[u32]) -> anyhow::Result<Duration> {
     pids.iter().map(|pid| cpu(*pid)).sum()
+}
+
+/// The CPU time of one thread.
+#[derive(Debug)]
+pub(crate) struct ThreadTime {
+    pub(crate) id: u32,
+    pub(crate) name: String,
+    pub(crate) is_main: bool,
+    pub(crate) cpu: Duration,
+}
+
+/// Returns the threads of some processes, with their CPU time so far.
+pub(crate) fn threads(pids: &[u32]) -> anyhow::Result<Vec<ThreadTime>> {
+    let mut threads = Vec::new();
+    for pid in pids {
+        for thread in fs::read_dir(format!("/proc/{pid}/task"))?.flatten() {
+            // A thread may end at any time.
+            let Ok(stat) = fs::read_to_string(thread.path().join("stat")) else { continue };
+            let (id, name) = stat.rsplit_once(')').and_then(|(head, _)| head.split_once(" (")).context("a name")?;
+            let id = id.parse()?;
+            threads.push(ThreadTime { id, name: name.to_owned(), is_main: id == *pid, cpu: cpu_in(&stat)? });
+        }
+    }
+    Ok(threads)
+}
+
+/// Returns the threads of some processes, with their CPU time since `before`.
+pub(crate) fn threads_since(pids: &[u32], before: &[ThreadTime]) -> anyhow::Result<Vec<ThreadTime>> {
+    let mut now = threads(pids)?;
+    for thread in &mut now {
+        let earlier = before.iter().find(|earlier| earlier.id == thread.id);
+        thread.cpu = thread.cpu.saturating_sub(earlier.map(|earlier| earlier.cpu).unwrap_or_default());
+    }
+    Ok(now)
+}
+
+/// Returns the number of ports from which one address can connect to one port.
+pub(crate) fn local_ports() -> anyhow::Result<u64> {
+    let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")?;
+    let (first, last) = range.trim().split_once(char::is_whitespace).context("two ports")?;
+    Ok((last.trim().parse::<u64>()? + 1).saturating_sub(first.parse()?))
 }
 
 /// Returns the number of files that this process has open, or 0 before Linux 6.2. It needs no file to find out.

@@ -50,6 +50,11 @@ impl Certificates {
         new.chunks(1_000).try_for_each(|some| self.run("cert user --cluster bench", some))
     }
 
+    /// Makes the certificate of one more member.
+    pub(super) fn add_member(&self, id: usize) -> anyhow::Result<()> {
+        self.run(&format!("cert member --cluster bench --name {SERVICE} {id}"), &[])
+    }
+
     pub(crate) fn folder(&self) -> &Path {
         self.dir.path()
     }

@@ -114,6 +114,15 @@ impl Cluster {
         self.pids().into_iter().map(usage::rss).collect()
     }
 
+    /// Returns the standby connections of all members, or `None` if they do not count any.
+    pub(crate) async fn standbys(&self) -> anyhow::Result<Option<f64>> {
+        let mut counts = Vec::new();
+        for member in self.members.iter().filter(|_| self.target == Target::Tenure) {
+            counts.extend(Metrics::read(&member.http).await?.get("tenure_connections_standby"));
+        }
+        Ok((!counts.is_empty()).then(|| counts.iter().sum()))
+    }
+
     /// Returns the log index of the newest snapshot of each member. Works for Tenure only.
     pub(crate) async fn snapshots(&self) -> anyhow::Result<Vec<u64>> {
         let mut indexes = Vec::new();

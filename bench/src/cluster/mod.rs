@@ -8,6 +8,7 @@ mod etcd;
 mod faults;
 mod filter;
 mod http;
+mod learners;
 mod partition;
 mod system_calls;
 mod tenure;

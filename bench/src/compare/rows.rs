@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::{
     cluster::Target,
     report::Goal,
-    scenario::{Case, Fanout, Size, Succession, distance, holders},
+    scenario::{Case, Fanout, Size, Succession, distance, holders, reconnect::Reconnect},
     tenure::contend::Claim,
 };
 
@@ -539,7 +539,14 @@ fn reconnections(sizes: &Sizes) -> Vec<Row> {
     let (clients, lease) = sizes.reconnect;
     let of = |title: String, value, goal| Row {
         summary: Summary::Max,
-        ..row("reconnect", title, value, Case::Reconnect { clients, lease }, None, goal)
+        ..row(
+            "reconnect",
+            title,
+            value,
+            Case::Reconnect(Reconnect { clients, lease, standby: true, learners: 0 }),
+            None,
+            goal,
+        )
     };
     let lost = format!("kill -9 of the raft leader under {clients} TLS clients: leases of {lease:?} that are lost");
     vec![

@@ -14,6 +14,7 @@ pub(crate) struct Figure {
     pub(crate) latency: Option<Histogram<u64>>,
     pub(crate) values: Vec<(&'static str, f64)>,
     pub(crate) lists: Vec<(&'static str, Vec<f64>)>,
+    pub(crate) texts: Vec<(&'static str, String)>,
 }
 
 /// The values that are printed of a histogram.
@@ -25,7 +26,7 @@ const COUNTS: [(&str, &str); 4] =
 
 impl Figure {
     pub(crate) fn new(what: String, target: Target) -> Self {
-        Self { what, target, latency: None, values: Vec::new(), lists: Vec::new() }
+        Self { what, target, latency: None, values: Vec::new(), lists: Vec::new(), texts: Vec::new() }
     }
 
     /// Makes a result of events that each took some time.
@@ -109,8 +110,11 @@ impl Figure {
             self.values
                 .iter()
                 .filter(|(name, _)| !printed.contains(name) && COUNTS.iter().all(|(count, _)| count != name))
-                .map(|(name, value)| format!("{name} {value:.1}")),
+                .map(|(name, value)| {
+                    format!("{name} {value:.*}", if *value < 2.0 && value.fract() > 0.0 { 3 } else { 1 })
+                }),
         );
+        parts.extend(self.texts.iter().map(|(name, text)| format!("{name} {text}")));
         format!("{}: {}: {}", self.target, self.what, parts.join("; "))
     }
 
@@ -125,6 +129,7 @@ impl Figure {
         }
         map.extend(self.values.iter().map(|(name, value)| ((*name).to_owned(), json!(value))));
         map.extend(self.lists.iter().map(|(name, values)| ((*name).to_owned(), json!(values))));
+        map.extend(self.texts.iter().map(|(name, text)| ((*name).to_owned(), json!(text))));
         Value::Object(map)
     }
 }

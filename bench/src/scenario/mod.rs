@@ -5,6 +5,7 @@ mod endurance;
 mod expiry;
 mod failover;
 mod fanout;
+pub(crate) mod generators;
 pub(crate) mod holders;
 mod idle;
 mod kills;
@@ -13,7 +14,7 @@ mod mass;
 mod million;
 mod node_leases;
 mod reads;
-mod reconnect;
+pub(crate) mod reconnect;
 mod restart;
 mod steady;
 mod storm;
@@ -72,7 +73,7 @@ pub(crate) enum Case {
     /// A load on the Kubernetes API.
     Kube(kube::Kube),
     /// `kill -9` of the raft leader under many clients of the SDK, each with a certificate, a connection and a lease.
-    Reconnect { clients: usize, lease: Duration },
+    Reconnect(reconnect::Reconnect),
     /// Acquire and release at the full rate for a long time.
     Endurance { clients: usize, connections: usize, time: Duration },
     /// Writes and reads with a round trip between the members.
@@ -113,7 +114,7 @@ impl Case {
     /// Adds what this case needs of a new cluster.
     pub(crate) fn needs(&self, binaries: &Binaries) -> anyhow::Result<Binaries> {
         match self {
-            Self::Reconnect { clients, .. } => reconnect::prepare(binaries, *clients),
+            Self::Reconnect(case) => case.prepare(binaries),
             Self::Holders { count, .. } => holders::prepare(binaries, *count),
             Self::MostHolders { most, .. } => holders::prepare(binaries, holders::within_descriptors(*most)),
             Self::Succession(case) => case.prepare(binaries),
@@ -194,9 +195,7 @@ impl Case {
             }
             Self::Kube(case) => case.what(),
             Self::Terms(case) => case.what(),
-            Self::Reconnect { clients, lease } => format!(
-                "kill -9 of the raft leader under {clients} TLS clients with leases of {lease:?}; latency is from the kill to each one's next renewal"
-            ),
+            Self::Reconnect(case) => case.what(),
             Self::Endurance { clients, connections, time } => {
                 format!("acquire + release for {time:?}, clients: {clients} on {}", on(*clients, *connections))
             }
@@ -268,7 +267,7 @@ impl Case {
             Self::Restart { leases } => restart::run(what, cluster, leases).await,
             Self::Fanout(size) => fanout::run(what, cluster, size, plan).await,
             Self::Kube(case) => case.run(cluster, plan).await,
-            Self::Reconnect { clients, lease } => reconnect::run(what, cluster, clients, lease).await,
+            Self::Reconnect(case) => case.run(what, cluster).await,
             Self::Endurance { clients, connections, time } => {
                 endurance::run(what, cluster, steady::pairs(cluster, clients, connections).await?, time).await
             }

@@ -1,106 +1,156 @@
-//! Kills the raft leader under very many clients of the SDK, and counts the leases that this costs.
+//! Kills the Raft leader under very many clients of the SDK, and measures what the steady load and the failover cost.
 //!
 //! Each client has a user, a certificate, a connection and a lease of its own. The source address is the same for all,
-//! so the replicas lift their limit for the connections of one source. The clients also share a runtime, on which the
-//! SDK paces their handshakes. Separate machines would not wait for each other.
+//! so the replicas lift their limit for the connections of one source. The clients stand for separate machines, so the
+//! SDK does not pace their handshakes.
 
 use std::{collections::HashSet, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use rustix::process::{Resource, getrlimit};
-use tenure_client::{Client, Lease, LeaseState, Tls};
-use tenure_text::errln;
-use tokio::runtime::{Handle, Runtime};
+use tenure_client::{Client, LeaseState};
 
+use super::{
+    generators::{Holders, Query},
+    holders::{self, OTHER_DESCRIPTORS},
+};
 use crate::{
     clock::{self, Moment},
-    cluster::{Binaries, Cluster},
-    load::{histogram, nanos},
+    cluster::{Binaries, Cluster, MEMBERS},
+    load::histogram,
     report::Figure,
-    storm::in_flight,
     tenure::NAMESPACE,
-    usage,
+    usage::{self, ThreadTime},
 };
 
-/// The number of clients that connect at the same time at the beginning, and that release at the end.
-const MAX_IN_FLIGHT: usize = 32;
-/// The time between two looks at the leases.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// The name of the thread on which a replica serves its clients. Raft runs on the main thread.
+const CLIENT_THREAD: &str = "clients";
 
-/// Raises the limit of open files, which the replicas inherit, and returns what the cluster needs.
-pub(super) fn prepare(binaries: &Binaries, clients: usize) -> anyhow::Result<Binaries> {
-    usage::allow_connections(clients)?;
-    Ok(Binaries { settings: "[limits]\nconnections_per_source = 1000000\n".to_owned(), ..binaries.secured()? })
+/// The settings of the measurement.
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
+pub(crate) struct Reconnect {
+    pub(crate) clients: usize,
+    pub(crate) lease: Duration,
+    /// False if the clients keep no standby connections.
+    pub(crate) standby: bool,
+    /// The number of learners that serve clients beside the three voters.
+    pub(crate) learners: usize,
 }
 
-pub(super) async fn run(
-    what: String,
-    cluster: &mut Cluster,
-    clients: usize,
-    duration: Duration,
-) -> anyhow::Result<Figure> {
-    // The clients stand for as many machines, so they must not wait for each other on the generator's one thread.
-    let machines = Machines(Some(tokio::runtime::Builder::new_multi_thread().enable_all().build()?));
-    let runtime = machines.0.as_ref().context("it runs")?.handle();
-    let connected = connect_all(cluster, clients, duration, runtime).await?;
-    let (holders, leases): (Vec<Client>, Vec<Lease>) = connected.into_iter().unzip();
-    errln!("  {clients} clients hold their leases");
-    let steady = Cpu::begin(cluster)?;
-    tokio::time::sleep(duration).await;
-    let steady = steady.percent()?;
-    let early = leases.iter().filter(|lease| !lease.is_held()).count();
-    ensure!(early == 0, "{early} of {clients} leases were lost before the kill: this machine needs fewer --clients");
-
-    let leader = cluster.raft_leader().await?;
-    let address = cluster.endpoints().swap_remove(leader).at;
-    let displaced = holders.into_iter().filter(|client| client.endpoint() == address).count();
-    let accepted_before = accepted_connections()?;
-    cluster.kill(leader)?;
-    let storm = Cpu::begin(cluster)?;
-    let (killed, mut latency, mut waiting, mut files) = (storm.begun, histogram()?, Vec::from_iter(&leases), 0);
-    // A lease that is not renewed is lost within its duration, so this ends.
-    while !waiting.is_empty() {
-        tokio::time::sleep(LOOK_INTERVAL).await;
-        waiting.retain(|lease| lease.is_held());
-        let renewed = waiting.extract_if(.., |lease| was_renewed(killed.passed(), lease.remaining(), duration)).count();
-        if renewed > 0 {
-            latency.record_n(nanos(killed.passed())?, renewed as u64)?;
-        }
-        files = files.max(usage::open_files());
+impl Reconnect {
+    pub(super) fn what(self) -> String {
+        let Self { clients, lease, standby, learners } = self;
+        let standby = if standby { "" } else { ", no standbys" };
+        let learners = if learners == 0 { String::new() } else { format!(", learners: {learners}") };
+        format!(
+            "kill -9 of the raft leader under {clients} TLS clients with leases of {lease:?}{standby}{learners}; \
+             latency is from the kill to each one's next renewal"
+        )
     }
-    let (took, storm) = (killed.passed(), storm.percent()?);
-    let accepted = accepted_connections()?.saturating_sub(accepted_before);
-    let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    ensure!(
-        files + usage::SPARE_FILES / 10 < allowed,
-        "the clients ran out of open files: raise `ulimit -Hn` from {allowed}"
-    );
-    // Every lease has to be renewed once more, while the last clients may still be connecting.
-    tokio::time::sleep(duration).await;
 
-    let held = held_tokens(cluster).await?;
-    let count = |is: &dyn Fn(&Lease) -> bool| leases.iter().filter(|lease| is(lease)).count() as f64;
-    let mut figure = Figure::of_times(what, cluster.target, latency);
-    figure.values.extend([
-        ("lost", count(&|lease| !lease.is_held() || !held.contains(&lease.token()))),
-        ("lost_at_clients", count(&|lease| !lease.is_held())),
-        ("lost_at_servers", count(&|lease| !held.contains(&lease.token()))),
-        ("all_renewed_or_lost_s", took.as_secs_f64()),
-        ("displaced", displaced as f64),
-        ("handshakes_per_displaced", accepted as f64 / displaced.max(1) as f64),
-        ("steady_generator_cpu_percent", steady[0]),
-        ("steady_servers_cpu_percent", steady[1]),
-        ("storm_generator_cpu_percent", storm[0]),
-        ("storm_servers_cpu_percent", storm[1]),
-    ]);
-    // A lease that is only dropped would go on trying to release itself during the next measurement.
-    let release = |lease: Lease| {
-        // On another runtime, the client would open a second connection.
-        let task = runtime.spawn(async move { lease.release().await.is_ok() });
-        async move { Ok(task.await?) }
-    };
-    in_flight(MAX_IN_FLIGHT, leases.into_iter().map(release)).await?;
-    Ok(figure)
+    /// Raises the limit of open files, which the replicas inherit, and returns what the cluster needs.
+    pub(super) fn prepare(self, binaries: &Binaries) -> anyhow::Result<Binaries> {
+        self.check_room(usage::max_files(), usage::local_ports()?)?;
+        usage::allow_connections(0)?;
+        holders::with_users(&binaries.secured()?, self.clients)
+    }
+
+    /// Checks that the survivors have descriptors for all clients, and that one address has the ports to reach them.
+    /// Standbys need no descriptors of their own, because a replica evicts them.
+    fn check_room(self, descriptors: u64, local_ports: u64) -> anyhow::Result<()> {
+        let (clients, replicas) = (self.clients as u64, (MEMBERS + self.learners) as u64);
+        let of_survivor = clients.div_ceil(replicas - 1);
+        let needed = of_survivor + OTHER_DESCRIPTORS;
+        ensure!(
+            needed <= descriptors,
+            "{clients} clients need {needed} open files in each of {replicas} replicas, but `ulimit -Hn` is \
+             {descriptors}: raise it, or use fewer --clients or more --learners"
+        );
+        let ports = if self.standby { (2 * clients).div_ceil(replicas) } else { of_survivor };
+        ensure!(
+            ports <= local_ports,
+            "{clients} clients need {ports} local ports for each replica, but net.ipv4.ip_local_port_range has \
+             {local_ports}: widen it, or use fewer --clients or more --learners"
+        );
+        Ok(())
+    }
+
+    pub(super) async fn run(self, what: String, cluster: &mut Cluster) -> anyhow::Result<Figure> {
+        let Self { clients, lease, standby, learners } = self;
+        cluster.add_learners(learners).await?;
+        let empty: u64 = cluster.rss()?.iter().sum();
+        let holders = Holders { count: clients, lease, all_members: false, standby, paced: false };
+        let mut generators = holders.start(cluster).await?;
+        let standbys = holders.settle(cluster).await?.unwrap_or_default();
+
+        let (steady, threads) = (Cpu::begin(generators.pids(), cluster)?, usage::threads(&cluster.pids())?);
+        tokio::time::sleep(lease).await;
+        let threads = usage::threads_since(&cluster.pids(), &threads)?;
+        let (steady_time, steady) = (steady.begun.passed(), steady.percent()?);
+        let memory = cluster.rss()?.iter().sum::<u64>().saturating_sub(empty);
+        let early = generators.count(Query::Lost).await?;
+        ensure!(
+            early == 0,
+            "{early} of {clients} leases were lost before the kill: this machine needs fewer --clients"
+        );
+
+        let leader = cluster.raft_leader().await?;
+        let displaced = generators.count(Query::ClientsOf(&cluster.endpoints()[leader].at)).await?;
+        let accepted_before = accepted_connections()?;
+        cluster.kill(leader)?;
+        let storm = Cpu::begin(generators.pids(), cluster)?;
+        let renewals = generators.ask(Query::RenewalsAfter(clock::readings())).await?;
+        let (took, storm) = (storm.begun.passed(), storm.percent()?);
+        let accepted = accepted_connections()?.saturating_sub(accepted_before);
+        // Every lease has to be renewed once more, while the last clients may still be connecting.
+        tokio::time::sleep(lease).await;
+
+        let at_servers = held_tokens(cluster).await?;
+        let tokens = generators.ask(Query::Tokens).await?;
+        let held = Vec::from_iter(tokens.chunks_exact(2).map(|pair| (pair[1] == 1, at_servers.contains(&pair[0]))));
+        let lost = |is_held: fn(&(bool, bool)) -> bool| held.iter().filter(|held| !is_held(held)).count() as f64;
+        let mut latency = histogram()?;
+        renewals.into_iter().try_for_each(|nanos| latency.record(nanos))?;
+        let mut figure = Figure::of_times(what, cluster.target, latency);
+        figure.values.extend([
+            ("lost", lost(|(at_client, at_servers)| *at_client && *at_servers)),
+            ("lost_at_clients", lost(|(at_client, _)| *at_client)),
+            ("lost_at_servers", lost(|(_, at_servers)| *at_servers)),
+            ("all_renewed_or_lost_s", took.as_secs_f64()),
+            ("displaced", displaced as f64),
+            ("standbys_per_holder", standbys),
+            ("handshakes_per_displaced", accepted as f64 / displaced.max(1) as f64),
+            ("steady_generator_cpu_percent", steady[0]),
+            ("steady_servers_cpu_percent", steady[1]),
+            ("storm_generator_cpu_percent", storm[0]),
+            ("storm_servers_cpu_percent", storm[1]),
+            ("servers_kib_per_holder", memory as f64 / 1024.0 / clients as f64),
+        ]);
+        let ratios = [
+            ("storm_to_steady_generator_cpu", storm[0] / steady[0]),
+            ("storm_to_steady_servers_cpu", storm[1] / steady[1]),
+            ("storm_to_steady_cpu", (storm[0] + storm[1]) / (steady[0] + steady[1])),
+        ];
+        figure.values.extend(ratios.into_iter().filter(|(_, ratio)| ratio.is_finite()));
+        add_threads(&mut figure, &threads, steady_time, clients);
+        Ok(figure)
+    }
+}
+
+/// Adds the CPU of the busiest thread, the busiest Raft thread and the busiest client thread of all replicas. The cost
+/// for each holder refers to all holders of the cluster, not only to those of that replica.
+fn add_threads(figure: &mut Figure, threads: &[ThreadTime], time: Duration, holders: usize) {
+    let busiest = |is: fn(&ThreadTime) -> bool| threads.iter().filter(|thread| is(thread)).max_by_key(|its| its.cpu);
+    let of_all = busiest(|_| true);
+    figure.texts.extend(of_all.map(|its| ("busiest_thread", if its.is_main { "raft" } else { &its.name }.to_owned())));
+    for (thread, percent, per_holder) in [
+        (of_all, "busiest_thread_cpu_percent", "busiest_thread_us_per_s_per_holder"),
+        (busiest(|its| its.is_main), "raft_thread_cpu_percent", "raft_thread_us_per_s_per_holder"),
+        (busiest(|its| its.name == CLIENT_THREAD), "client_thread_cpu_percent", "client_thread_us_per_s_per_holder"),
+    ] {
+        if let Some(share) = thread.map(|thread| thread.cpu.div_duration_f64(time)) {
+            figure.values.extend([(percent, share * 100.0), (per_holder, share * 1e6 / holders as f64)]);
+        }
+    }
 }
 
 /// Returns the number of TCP connections accepted in this network namespace. Each begins a handshake, so this also
@@ -113,76 +163,35 @@ fn accepted_connections() -> anyhow::Result<u64> {
     Ok(value.context("/proc/net/snmp has no PassiveOpens")?.parse()?)
 }
 
-/// The runtime of the clients. It ends without blocking, because it is dropped inside another one.
-struct Machines(Option<Runtime>);
-
-impl Drop for Machines {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
-/// Tells whether a lease was renewed by a request that was sent within the time that has `passed`. No earlier request
-/// can have left so much of it.
-fn was_renewed(passed: Duration, remaining: Duration, duration: Duration) -> bool {
-    passed + remaining > duration && !remaining.is_zero()
-}
-
-fn client(cluster: &Cluster, user: &str) -> anyhow::Result<Client> {
-    let certificates = cluster.certificates.as_ref().context("this measurement needs a new cluster with TLS")?;
-    let [cert, key] = certificates.identity(user);
-    let builder = Client::builder().endpoints(cluster.endpoints().into_iter().map(|address| address.at));
-    Ok(builder.tls(Tls::new(certificates.authority()).certificate(cert, key)).build()?)
-}
-
-async fn connect_all(
-    cluster: &Cluster,
-    clients: usize,
-    duration: Duration,
-    machines: &Handle,
-) -> anyhow::Result<Vec<(Client, Lease)>> {
-    let users: Vec<String> = (0..clients).map(|n| format!("node-{n}")).collect();
-    cluster.certificates.as_ref().context("this measurement needs a new cluster with TLS")?.add_users(&users)?;
-    let acquire = |user: String| {
-        let client = client(cluster, &user);
-        let task = machines.spawn(async move {
-            let client = client?;
-            let lease = client.lease(&user).namespace(NAMESPACE).duration(duration).acquire().await?;
-            Ok((client, lease))
-        });
-        async move { task.await? }
-    };
-    in_flight(MAX_IN_FLIGHT, users.into_iter().map(acquire)).await
-}
-
 /// Returns the tokens of the holds that the cluster has.
 async fn held_tokens(cluster: &Cluster) -> anyhow::Result<HashSet<u64>> {
-    let list = client(cluster, "bench")?.list().namespace(NAMESPACE).await.context("no list after the kill")?;
+    let certificates = cluster.certificates.as_ref().context("this measurement needs a new cluster with TLS")?;
+    let builder = Client::builder().endpoints(cluster.endpoints().into_iter().map(|address| address.at));
+    let client = builder.tls(certificates.of_user("bench").for_sdk()?).build()?;
+    let list = client.list().namespace(NAMESPACE).await.context("no list after the kill")?;
     Ok(list.leases.iter().filter(|lease| lease.state == LeaseState::Held).map(|lease| lease.token).collect())
 }
 
-/// The CPU time of this process and of the living replicas, from a point in time.
+/// The CPU time of the generators and of the living replicas, from a point in time.
 struct Cpu {
     begun: Moment,
-    replicas: Vec<u32>,
+    pids: [Vec<u32>; 2],
     before: [Duration; 2],
 }
 
 impl Cpu {
-    fn begin(cluster: &Cluster) -> anyhow::Result<Self> {
-        let replicas = cluster.pids();
-        Ok(Self { begun: clock::now(), before: Self::used(&replicas)?, replicas })
+    fn begin(generators: Vec<u32>, cluster: &Cluster) -> anyhow::Result<Self> {
+        let pids = [generators, cluster.pids()];
+        Ok(Self { begun: clock::now(), before: Self::used(&pids)?, pids })
     }
 
-    fn used(replicas: &[u32]) -> anyhow::Result<[Duration; 2]> {
-        Ok([usage::cpu(std::process::id())?, usage::cpu_of_all(replicas)?])
+    fn used([generators, replicas]: &[Vec<u32>; 2]) -> anyhow::Result<[Duration; 2]> {
+        Ok([usage::cpu_of_all(generators)?, usage::cpu_of_all(replicas)?])
     }
 
-    /// Returns the shares of a core since then: that of this process, and that of the replicas together.
+    /// Returns the shares of a core since then: that of all generators, and that of all replicas.
     fn percent(&self) -> anyhow::Result<[f64; 2]> {
-        let (now, time) = (Self::used(&self.replicas)?, self.begun.passed());
+        let (now, time) = (Self::used(&self.pids)?, self.begun.passed());
         Ok([0, 1].map(|at| now[at].saturating_sub(self.before[at]).div_duration_f64(time) * 100.0))
     }
 }
@@ -190,13 +199,30 @@ impl Cpu {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::Target;
 
     #[test]
-    fn only_a_renewal_from_after_the_kill_counts() {
-        let of = |passed, remaining| {
-            was_renewed(Duration::from_secs(passed), Duration::from_secs(remaining), Duration::from_secs(10))
+    fn too_few_descriptors_or_ports_are_named() {
+        let check = |clients, learners, descriptors| {
+            let case = Reconnect { clients, lease: Duration::ZERO, standby: true, learners };
+            case.check_room(descriptors, 28_000).map_err(|error| error.to_string())
         };
-        assert!(of(4, 7) && of(12, 1));
-        assert!(!of(4, 6) && !of(0, 10) && !of(12, 0));
+        assert_eq!([check(36_000, 0, 20_000), check(70_000, 2, 20_000)], [Ok(()), Ok(())]);
+        assert!(check(40_000, 0, 20_000).unwrap_err().contains("21750 open files in each of 3 replicas"));
+        assert!(check(45_000, 0, 1 << 20).unwrap_err().contains("30000 local ports"));
+    }
+
+    #[test]
+    fn busiest_thread_of_each_kind_is_reported() {
+        let thread =
+            |name: &str, is_main, ms| ThreadTime { id: 0, name: name.into(), is_main, cpu: Duration::from_millis(ms) };
+        let threads = [thread("tenured", true, 250), thread("clients", false, 500), thread("clients", false, 1_000)];
+        let mut figure = Figure::new(String::new(), Target::Tenure);
+        add_threads(&mut figure, &threads, Duration::from_secs(2), 1_000);
+        assert_eq!(
+            Vec::from_iter(figure.values.iter().map(|(_, value)| *value)),
+            [50.0, 500.0, 12.5, 125.0, 50.0, 500.0]
+        );
+        assert_eq!(figure.json()["busiest_thread"], "clients");
     }
 }

@@ -101,6 +101,7 @@ fn holders_with_certificates_keep_their_leases() -> anyhow::Result<()> {
     let line = &lines[0];
     ensure!(line["what"].as_str().is_some_and(|what| what.ends_with("leases of 6s")), "{line}");
     ensure!(line["lost_before_kill"] == 0.0 && line["lost"] == 0.0, "{line}");
+    ensure!(line["standbys_per_holder"].as_f64() > Some(0.9), "{line}");
     for name in ["servers_cpu_percent", "clients_cpu_percent", "servers_kib_per_holder"] {
         ensure!(line[name].is_number(), "{name}: {line}");
     }
@@ -158,6 +159,18 @@ fn reconnect_accounts_for_every_client() -> anyhow::Result<()> {
     // A busy machine may lose a lease, but each client has either renewed or lost.
     ensure!(count("n")? + count("lost_at_clients")? >= 100.0 && count("n")? <= 100.0, "{lines:?}");
     ensure!(count("lost")? >= count("lost_at_servers")? && count("storm_servers_cpu_percent")? > 0.0, "{lines:?}");
+    ensure!(count("standbys_per_holder")? > 0.9 && count("servers_kib_per_holder")? > 0.0, "{lines:?}");
+    Ok(())
+}
+
+#[test]
+fn reconnect_runs_with_a_learner_and_without_standbys() -> anyhow::Result<()> {
+    let lines = measured(&["reconnect", "--clients", "40", "--lease-ms", "6000", "--no-standby", "--learners", "1"])?;
+    let line = &lines[0];
+    ensure!(line["standbys_per_holder"] == 0.0 && line["busiest_thread"].is_string(), "{line}");
+    for name in ["raft_thread_cpu_percent", "client_thread_us_per_s_per_holder", "handshakes_per_displaced"] {
+        ensure!(line[name].is_number(), "{name}: {line}");
+    }
     Ok(())
 }
 
