@@ -161,7 +161,7 @@ fn poll_ready_calls(calls: &mut FuturesUnordered<BudgetedCall>, budget: &TurnBud
 /// While the budget lasts, a message reaches its call in the turn in which it is read. If that took another turn, the
 /// oldest renewal of a backlog would wait until all others are read, and its client would add a hedged request.
 async fn serve_connection<C>(
-    connection: C,
+    mut connection: Pin<Box<C>>,
     calls: NewCalls,
     budget: Arc<TurnBudget>,
     allowance: impl Fn() -> Work,
@@ -170,7 +170,6 @@ async fn serve_connection<C>(
 where
     C: Future + GracefulShutdown,
 {
-    let mut connection = pin!(connection);
     let mut shutting_down = pin!(shutting_down.cancelled_owned().fuse());
     let mut under_way = FuturesUnordered::new();
     let mut waiting = None;
@@ -359,7 +358,8 @@ async fn serve_connections<C, E>(
         let budget = Arc::new(TurnBudget { time, backlog: caller.new_backlog(), ..TurnBudget::default() });
         connection.read_in_turns(Arc::clone(&budget));
         let ending = shutting_down.child_token();
-        let connection = connect(connection, calls.clone(), ending.clone());
+        // Without the box, each async function that passes the connection on would keep room for a copy of it.
+        let connection = Box::pin(connect(connection, calls.clone(), ending.clone()));
         // Connections that began together must not end together.
         accepted_so_far = accepted_so_far.wrapping_add(1);
         let max_age = max_age.map(|age| age.mul_f64(0.9 + f64::from(accepted_so_far % 64) / 320.0));
@@ -424,7 +424,7 @@ mod tests {
             let calls = NewCalls::default();
             let all = AllAtOnce { calls: calls.clone(), to_come: (0..*number).map(|_| call()).collect(), ends: false };
             served.spawn(serve_connection(
-                all,
+                Box::pin(all),
                 calls,
                 Arc::new(TurnBudget { time: time(connection), ..TurnBudget::default() }),
                 || Work::per_connection(1),
@@ -500,7 +500,7 @@ mod tests {
                 answer.send(()).expect("the test reads");
             }
         }));
-        let connection = OneStream { socket, call };
+        let connection = Box::pin(OneStream { socket, call });
         let mut served =
             pin!(serve_connection(connection, calls, Arc::default(), || MIN_OF_CONNECTION, CancellationToken::new()));
         let task = Wakeup::new();
@@ -547,7 +547,7 @@ mod tests {
             vec![async { panic!("on purpose") }.boxed(), async { done.send(()).expect("somebody waits") }.boxed()];
         let all = AllAtOnce { calls: calls.clone(), to_come, ends: false };
         let served = tokio::spawn(serve_connection(
-            all,
+            Box::pin(all),
             calls,
             Arc::default(),
             || Work::per_connection(1),
