@@ -1,4 +1,4 @@
-//! Standby connections: idle connections that holders keep, so that they need no TLS handshake when their replica fails.
+//! Standby connections: idle connections that save holders a TLS handshake when their replica fails.
 //!
 //! The response to a renewal announces that the port has room for them. Its header is the local address of the
 //! connection, from which a client can tell that no proxy is in between. A standby is evicted before any other
