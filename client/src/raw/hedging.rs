@@ -422,7 +422,13 @@ impl Pipeline {
     fn fail(&mut self, at: usize, describe: impl FnOnce(&Retry) -> Failure) {
         let Attempt { link, sent_flag, outstanding, .. } = self.attempts.remove(at);
         // The end of an idle stream is no failure: the next renewal opens another one.
-        let Some((oldest, _)) = outstanding.front() else { return };
+        let Some((oldest, _)) = outstanding.front() else {
+            // A replica that restarts accepts connections before it can serve them.
+            if describe(&self.retry).reason.as_deref() == Some("SHUTTING_DOWN") {
+                self.transport.failed(&link, false);
+            }
+            return;
+        };
         self.retry.turn_to(link.clone(), sent_flag);
         let failure = describe(&self.retry);
         if failure.unsent {
@@ -453,7 +459,9 @@ impl Pipeline {
                 self.transport.random.jitter(MAX_BACKOFF)
             }
         };
-        self.resume_at = self.now().saturating_add(backoff.min(self.longest_backoff()));
+        let longest = self.longest_backoff();
+        let backoff = if backoff > longest { self.transport.random.jitter(longest) } else { backoff };
+        self.resume_at = self.now().saturating_add(backoff);
     }
 
     /// Fails the messages whose answers would be of no use any more, and closes the attempts that have no other.

@@ -1,14 +1,14 @@
-//! Notices the end of the stream on which the raft leader sends entries. An idle leader keeps that stream open too, so
-//! its end is the first sign that the leader's process has exited.
+//! Notices when the stream breaks on which the raft leader sends entries. An idle leader keeps that stream open too, so
+//! this is the first sign that the leader's process has exited.
 
 use parking_lot::Mutex;
 
 use super::{election::Election, types::LeaderId};
 
-/// Lives as long as the responses of one stream, and tells the election policy when it is dropped.
+/// Lives as long as the responses of one stream. If it is dropped before an orderly end, it tells the election policy.
 pub(super) struct LeaderStream {
     election: Election,
-    /// The sender of the last request. `None` after a rejection, with which this replica ends the stream itself.
+    /// The sender of the requests. `None` before the first one, and after an orderly end.
     leader: Mutex<Option<LeaderId>>,
 }
 
@@ -18,13 +18,14 @@ impl LeaderStream {
     }
 
     pub(super) fn on_request(&self, leader: LeaderId) {
-        *self.leader.lock() = Some(leader);
+        if self.leader.lock().replace(leader).is_none() {
+            self.election.on_connection_opened(leader);
+        }
     }
 
-    pub(super) fn on_response(&self, is_accepted: bool) {
-        if !is_accepted {
-            *self.leader.lock() = None;
-        }
+    /// Records that the leader has finished its requests, or that this replica has rejected one.
+    pub(super) fn on_orderly_end(&self) {
+        *self.leader.lock() = None;
     }
 }
 

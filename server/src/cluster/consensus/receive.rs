@@ -22,7 +22,7 @@ use tonic::Status;
 
 use super::{
     Consensus,
-    election::Support,
+    election::{Rival, Support},
     leader_stream::LeaderStream,
     snapshot::{Snapshot, SnapshotError, Snapshots},
     types::{SnapshotMeta, TypeConfig, Vote},
@@ -60,18 +60,24 @@ impl Consensus {
         let this = self.clone();
         let stream = Arc::new(LeaderStream::new(self.inner.election.clone()));
         let receiving = Arc::downgrade(&stream);
-        let requests = requests.scan((), move |(), request| {
+        // `None` marks the orderly end of the requests.
+        let requests = requests.map(Some).chain(futures::stream::iter([None])).scan((), move |(), request| {
+            let is_broken = matches!(request, Some(Err(_)));
             // A broken connection ends the stream without an error, because nobody could receive one.
-            let checked = request.ok().map(|request| this.check_append(&sender, request));
-            if let (Some(Ok(request)), Some(stream)) = (&checked, receiving.upgrade()) {
-                stream.on_request(*request.vote.leader_id());
+            let checked = request.and_then(Result::ok).map(|request| this.check_append(&sender, request));
+            match (receiving.upgrade(), &checked) {
+                (Some(stream), Some(Ok(request))) => stream.on_request(*request.vote.leader_id()),
+                (Some(stream), _) if !is_broken => stream.on_orderly_end(),
+                _ => {}
             }
             futures::future::ready(checked.and_then(|it| it.map_err(|status| *refusal_slot.lock() = Some(status)).ok()))
         });
         let this = self.clone();
         let answers = self.inner.raft.stream_append(requests).map(move |answer| {
             let result = answer.map_err(stopped)?;
-            stream.on_response(result.is_ok());
+            if result.is_err() {
+                stream.on_orderly_end();
+            }
             Ok(this.respond(&result))
         });
         let last = futures::stream::once(async move { refusal.lock().take() })
@@ -173,7 +179,7 @@ impl Consensus {
             return Ok(None);
         }
         let precedes = request.last_log_id > last || rival.node_id < self.inner.node_id;
-        let support = self.inner.election.on_rival(*own.leader_id(), precedes);
+        let support = self.inner.election.on_rival(*own.leader_id(), Rival { id: rival.node_id, precedes });
         Ok((support != Support::AsUsual).then(|| VoteResponse::new(own, last, support == Support::Grant)))
     }
 

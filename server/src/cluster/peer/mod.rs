@@ -189,11 +189,12 @@ impl Peers {
     /// Tells whether a quick connection to a member fails. It may be refused, or get no response because the address has
     /// vanished with a container. A process that is exiting, or a proxy before a dead one, accepts and then closes it.
     pub(crate) async fn is_gone(&self, id: u64, node: &Node) -> bool {
-        let connecting = self.connector.connect(self.address_of(id, node));
-        let Ok(Ok(mut connection)) = tokio::time::timeout(self.timing().quick_connect(id), connecting).await else {
-            return true;
-        };
-        matches!(tokio::time::timeout(EXIT_TIME, connection.read_u8()).await, Ok(Err(_)))
+        let connecting = self.connector.probe(self.address_of(id, node));
+        match tokio::time::timeout(self.timing().quick_connect(id), connecting).await {
+            Ok(Ok(mut connection)) => matches!(tokio::time::timeout(EXIT_TIME, connection.read_u8()).await, Ok(Err(_))),
+            Ok(Err(error)) => error.kind() != io::ErrorKind::NotFound,
+            Err(_) => true,
+        }
     }
 
     /// Sends the calls for a member to this address, until its record changes.

@@ -134,6 +134,12 @@ pub trait Connector: Send + Sync + fmt::Debug + 'static {
     /// Opens a connection to `host:port`.
     fn connect(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>>;
 
+    /// Opens a connection that only shows whether the host accepts one. It waits for no name server, tries all known
+    /// addresses at once, and fails with `NotFound` if there is none.
+    fn probe(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>> {
+        self.connect(addr)
+    }
+
     /// Waits until addresses of the host are known, so that [`Self::connect`] need not wait for a name server.
     fn look_up(&self, _addr: String) -> BoxFuture<'static, io::Result<()>> {
         Box::pin(std::future::ready(Ok(())))

@@ -16,7 +16,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use parking_lot::Mutex;
-use tenure_names::{LOOKUP_TIMEOUT, Names, Patience, name_in};
+use tenure_names::{LOOKUP_TIMEOUT, Names, Patience, first_to_open, name_in};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -43,6 +43,15 @@ impl Connector for TcpConnector {
     fn connect(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>> {
         Box::pin(async move { Ok(Conn::new(open(Names::shared(), &addr).await?, addr)) })
     }
+
+    fn probe(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>> {
+        Box::pin(probe(Names::shared().clone(), addr))
+    }
+}
+
+async fn probe(names: Names, addr: String) -> io::Result<Conn> {
+    let known = names.resolve(&addr, Patience::up_to(Duration::ZERO)).await.map_err(|_| io::ErrorKind::NotFound)?;
+    Ok(Conn::new(first_to_open(known, Duration::ZERO, TcpStream::connect).await?, addr))
 }
 
 async fn open(names: &Names, addr: &str) -> io::Result<TcpStream> {
@@ -159,6 +168,10 @@ impl Connector for Network {
         })
     }
 
+    fn probe(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>> {
+        Box::pin(probe(self.names.clone(), addr))
+    }
+
     fn look_up(&self, addr: String) -> BoxFuture<'static, io::Result<()>> {
         let names = self.names.clone();
         Box::pin(async move { names.resolve(&addr, Patience::up_to(LOOKUP_TIMEOUT)).await.map(drop) })
@@ -204,3 +217,25 @@ impl AsyncRead for NamedStream {
 }
 
 write_through!(NamedStream, stream);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn probe_reaches_any_known_address_and_keeps_their_order() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        // No name server is asked for a name with an empty label.
+        let addr = format!("leader..invalid:{}", listener.local_addr().unwrap().port());
+        let network = Network::default();
+        assert_eq!(network.probe(addr.clone()).await.unwrap_err().kind(), io::ErrorKind::NotFound);
+        network.names.remember("leader..invalid", &[[127, 0, 0, 2].into(), [127, 0, 0, 1].into()]);
+        drop(network.probe(addr).await.unwrap());
+
+        let addr = format!("other..invalid:{}", listener.local_addr().unwrap().port());
+        network.names.remember("other..invalid", &[[127, 0, 0, 1].into(), [127, 0, 0, 2].into()]);
+        drop(network.probe(addr.clone()).await.unwrap());
+        let order = network.names.resolve(&addr, Patience::up_to(Duration::ZERO)).await.unwrap();
+        assert_eq!(order[0], listener.local_addr().unwrap());
+    }
+}

@@ -48,8 +48,7 @@ impl EarlyCampaigns {
                     election.decide(|policy, seen| policy.on_port_checked(is_gone, seen));
                 }
                 Action::AskVoters => {
-                    let asking = timeout(election.peers.timing().election(), self.has_quorum(&known));
-                    let has_quorum = asking.await.unwrap_or(false);
+                    let has_quorum = self.has_quorum(&known).await;
                     if election.decide(|policy, seen| policy.on_pre_votes(has_quorum, position, seen)) {
                         self.campaign(&known).await;
                     }
@@ -93,9 +92,15 @@ impl EarlyCampaigns {
         let mut responses: FuturesUnordered<_> = asked.filter_map(ask).collect();
         let voters = Voters::new(members.get_joint_config());
         let mut granted = BTreeSet::from([known.id]);
+        let timing = self.election.peers.timing();
+        let mut patience = timing.election();
         while !voters.is_quorum(|id| granted.contains(&id)) {
-            let Some(response) = responses.next().await else { return false };
-            granted.extend(response);
+            match timeout(patience, responses.next()).await {
+                Ok(Some(Some(id))) => _ = granted.insert(id),
+                // That voter may agree in the next round, which a silent one must not delay.
+                Ok(Some(None)) => patience = timing.turn(),
+                Ok(None) | Err(_) => return false,
+            }
         }
         true
     }

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 pub(super) use early::EarlyCampaigns;
 pub(crate) use policy::{RaftRole, Role, Stall};
-pub(super) use suspicion::Support;
+pub(super) use suspicion::{Rival, Support};
 
 use self::policy::{Delay, ElectionPolicy, Observation};
 use super::{log_store::LogStore, types::LeaderId};
@@ -46,13 +46,17 @@ impl Election {
         self.policy.lock().on_transfer(timer_now());
     }
 
+    pub(super) fn on_connection_opened(&self, leader: LeaderId) {
+        self.policy.lock().on_connection_opened(leader);
+    }
+
     pub(super) fn on_connection_closed(&self, leader: LeaderId) {
         self.policy.lock().on_connection_closed(leader, timer_now());
         self.closed.notify_one();
     }
 
-    pub(super) fn on_rival(&self, leader: LeaderId, precedes: bool) -> Support {
-        self.decide(|policy, seen| policy.on_rival(leader, precedes, seen))
+    pub(super) fn on_rival(&self, leader: LeaderId, rival: Rival) -> Support {
+        self.decide(|policy, seen| policy.on_rival(leader, rival, seen))
     }
 
     pub(super) fn campaign_delay(&self) -> Option<Delay> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tenure_lease::bug;
 use tokio::time::Instant;
 
-use super::suspicion::{Action, Position, Support, Suspicion, idle_time};
+use super::suspicion::{Action, Position, Rival, Support, Suspicion, idle_time};
 use crate::cluster::{consensus::types::LeaderId, peer::Timing};
 
 /// What the replica has measured at the time of a decision.
@@ -94,6 +94,10 @@ impl ElectionPolicy {
         self.transfer = Some(now);
     }
 
+    pub(super) fn on_connection_opened(&mut self, leader: LeaderId) {
+        self.suspicion.on_connection_opened(leader);
+    }
+
     pub(super) fn on_connection_closed(&mut self, leader: LeaderId, now: Instant) {
         self.suspicion.on_connection_closed(leader, now);
     }
@@ -108,9 +112,9 @@ impl ElectionPolicy {
     }
 
     /// See [`Suspicion::on_rival`].
-    pub(super) fn on_rival(&mut self, leader: LeaderId, precedes: bool, seen: &Observation<'_>) -> Support {
+    pub(super) fn on_rival(&mut self, leader: LeaderId, rival: Rival, seen: &Observation<'_>) -> Support {
         let time_to_win = seen.timing.wait_after_vote(seen.sync).max(seen.timing.election() / 2);
-        self.suspicion.on_rival(leader, precedes, seen.now + time_to_win)
+        self.suspicion.on_rival(leader, rival, seen.now, time_to_win)
     }
 
     /// Returns the reason for which this replica must not send pre-votes now, if there is one.

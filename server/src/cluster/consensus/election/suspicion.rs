@@ -37,7 +37,15 @@ pub(super) enum Action {
     AskVoters,
 }
 
-/// The response to the pre-vote of another voter that suspects the leader.
+/// Another voter that suspects the leader, and whose log is at least as recent as this replica's.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::cluster::consensus) struct Rival {
+    pub(in crate::cluster::consensus) id: u64,
+    /// True if its log is more recent or its node id is lower.
+    pub(in crate::cluster::consensus) precedes: bool,
+}
+
+/// The response to the pre-vote of a rival.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cluster::consensus) enum Support {
     Grant,
@@ -70,6 +78,8 @@ pub(super) struct Suspicion {
     /// The time at which its connection closed. `None`: only its silence can make it suspect.
     closed: Option<Instant>,
     stage: Stage,
+    /// The rival that this replica has supported since its own last pre-votes.
+    supported: Option<u64>,
 }
 
 impl Suspicion {
@@ -79,10 +89,17 @@ impl Suspicion {
         }
     }
 
+    /// Records that this leader has begun a new stream of entries.
+    pub(super) fn on_connection_opened(&mut self, leader: LeaderId) {
+        if self.leader <= Some(leader) {
+            *self = Self { leader: Some(leader), ..Self::default() };
+        }
+    }
+
     /// Records that a connection on which this leader has sent entries has closed.
     pub(super) fn on_connection_closed(&mut self, leader: LeaderId, now: Instant) {
         if self.leader <= Some(leader) && !bug!("bug_ignores_closed_connection") {
-            *self = Self { leader: Some(leader), closed: Some(now), stage: Stage::Trusting };
+            *self = Self { leader: Some(leader), closed: Some(now), ..Self::default() };
         }
     }
 
@@ -115,22 +132,25 @@ impl Suspicion {
         false
     }
 
-    /// Decides about the pre-vote of a rival whose log is at least as recent as this replica's. It `precedes` this replica
-    /// if its log is more recent or its node id is lower. A rival that is supported has until `patience` to win.
-    pub(super) fn on_rival(&mut self, leader: LeaderId, precedes: bool, patience: Instant) -> Support {
+    /// Decides about the pre-vote of a rival. One that is supported has `time_to_win` without competition.
+    pub(super) fn on_rival(&mut self, leader: LeaderId, rival: Rival, now: Instant, time_to_win: Duration) -> Support {
         match self.stage {
             _ if self.leader != Some(leader) => Support::AsUsual,
-            // Of two voters that ask each other, only one may campaign.
-            Stage::Asking { .. } if !precedes => Support::Reject,
+            // Two candidates in one term could both win, and the second would depose the first.
+            Stage::Asking { .. } if !rival.precedes => Support::Reject,
+            Stage::Gone { not_before, .. } if now < not_before && self.supported.is_some_and(|id| id != rival.id) => {
+                Support::Reject
+            }
             Stage::Asking { since } | Stage::Gone { since, .. } => {
-                self.stage = Stage::Gone { since, not_before: patience };
+                self.stage = Stage::Gone { since, not_before: now + time_to_win };
+                self.supported = Some(rival.id);
                 if self.closed.is_some() { Support::Grant } else { Support::AsUsual }
             }
             Stage::Trusting | Stage::Checking | Stage::Done => Support::AsUsual,
         }
     }
 
-    /// Tells whether the suspicion rests on a closed connection, which a slow or paused replica cannot imagine.
+    /// Tells whether the suspicion rests on a closed connection, which no delay or pause can cause.
     pub(super) fn has_connection_closed(&self) -> bool {
         self.closed.is_some()
     }
@@ -162,6 +182,7 @@ impl Suspicion {
                     Action::Wait((due - now).min(idle_time(timing)))
                 } else if may_campaign {
                     self.stage = Stage::Asking { since };
+                    self.supported = None;
                     Action::AskVoters
                 } else {
                     Action::Wait(timing.turn())

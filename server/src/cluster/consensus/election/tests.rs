@@ -6,7 +6,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
 
 use super::{
     policy::{Delay, ElectionPolicy, Observation, RaftRole, Role, Stall},
-    suspicion::{Action, Position, Support},
+    suspicion::{Action, Position, Rival, Support},
 };
 use crate::{
     base::clock::timer_now,
@@ -82,7 +82,7 @@ impl<'a> Replica<'a> {
     }
 
     fn support(&mut self, precedes: bool) -> Support {
-        self.policy.on_rival(position(0).leader, precedes, &self.seen)
+        self.policy.on_rival(position(0).leader, Rival { id: 3, precedes }, &self.seen)
     }
 
     /// Follows the actions through a long silence. Returns the times of the pre-votes, and the number of campaigns.
@@ -159,8 +159,29 @@ fn only_a_contact_after_the_late_messages_ends_a_suspicion() {
     assert!(!replica.policy.on_pre_votes(true, position(0), &replica.seen), "the leader is back");
 
     assert_eq!(replica.run(ms(250)).action(0), Action::CheckPort);
-    replica.contact().policy.on_port_checked(true, &replica.seen);
+    replica.contact();
+    replica.policy.on_port_checked(true, &replica.seen);
     assert_eq!(replica.silence(0, false, true), (vec![], 0), "the check is older than the contact");
+}
+
+#[test]
+fn new_stream_ends_a_suspicion_at_once() {
+    let timing = timing(ms(0));
+    let mut replica = Replica::new(&timing, ms(0));
+    replica.contact().suspect().policy.on_connection_opened(position(0).leader);
+    assert_eq!((replica.support(true), replica.action(0)), (Support::AsUsual, Action::Wait(ms(250))));
+}
+
+#[test]
+fn voter_supports_one_rival_at_a_time() {
+    let timing = timing(ms(0));
+    let mut replica = Replica::new(&timing, ms(0));
+    let other =
+        |it: &mut Replica<'_>| it.policy.on_rival(position(0).leader, Rival { id: 4, precedes: true }, &it.seen);
+    assert_eq!(replica.contact().suspect().support(true), Support::Grant);
+    assert_eq!(other(replica.run(ms(149))), Support::Reject);
+    assert_eq!(replica.clone().support(true), Support::Grant);
+    assert_eq!(other(replica.run(ms(1))), Support::Grant);
 }
 
 #[test]
@@ -169,7 +190,7 @@ fn suspicion_does_not_pass_to_the_next_leader() {
     let mut replica = Replica::new(&timing, ms(0));
     let next = Position { leader: LeaderId { term: 2, node_id: 3 }, ..position(0) };
     replica.contact().suspect().run(ms(5)).contact();
-    assert_eq!(replica.policy.on_rival(next.leader, true, &replica.seen), Support::AsUsual);
+    assert_eq!(replica.policy.on_rival(next.leader, Rival { id: 4, precedes: true }, &replica.seen), Support::AsUsual);
     assert_eq!(replica.policy.next_action(next, &replica.seen), Action::Wait(ms(250)));
     replica.close();
     assert_eq!(replica.policy.next_action(next, &replica.seen), Action::Wait(ms(250)), "a stream of the old leader");
@@ -231,12 +252,16 @@ fn closed_connection_and_port_start_pre_votes_at_once_and_in_turn() {
     after_any_history(|replica, _| {
         let turn = replica.seen.timing.turn();
         replica.run(ms(60_000)).contact().close();
+        // Between distant replicas, openraft's timer fires before the later turns.
+        let is_early = |turns: u32| turns * turn < replica.seen.timing.raft_leader_silence();
         for rank in 0..4 {
-            assert_eq!(replica.clone().silence(rank, true, true), (vec![rank * turn], 1));
+            let expected = if is_early(rank) { (vec![rank * turn], 1) } else { (vec![], 0) };
+            assert_eq!(replica.clone().silence(rank, true, true), expected);
         }
+        let least_rounds = if is_early(4) { 2 } else { 1 };
         assert_eq!(replica.clone().silence(0, false, true), (vec![], 0), "the port is open");
         let (asked, campaigns) = replica.silence(0, true, false);
-        assert!((2..20).contains(&asked.len()) && campaigns == 0, "without a quorum: {asked:?}");
+        assert!((least_rounds..20).contains(&asked.len()) && campaigns == 0, "without a quorum: {asked:?}");
     });
 }
 
