@@ -175,6 +175,17 @@ fn reconnect_runs_with_a_learner_and_without_standbys() -> anyhow::Result<()> {
 }
 
 #[test]
+fn terms_injects_each_fault() -> anyhow::Result<()> {
+    let faults = "kill,restart,freeze,partition,reset";
+    let lines = measured(&["terms", "--leaders", "3", "--lease-ms", "4000", "--faults", faults, "--times", "1"])?;
+    ensure!(lines.len() == 5 && lines.iter().all(|line| line["terms_lost"].is_number()), "{lines:?}");
+    // The first fault of each kind hits the Raft leader, which only the resets leave in office.
+    ensure!(lines[..4].iter().all(|line| line["raft_elections"].as_f64() > Some(0.0)), "{lines:?}");
+    ensure!(lines[4]["blocked_connections"].as_f64() > Some(0.0), "{lines:?}");
+    Ok(())
+}
+
+#[test]
 fn endurance_reports_refusals_and_the_memory_of_each_replica() -> anyhow::Result<()> {
     let lines = measured(&["endurance", "--minutes", "0.02", "--clients", "2"])?;
     let (line, growth) = (&lines[0], lines[0]["member_rss_growth_mib"].as_array().map_or(0, Vec::len));
