@@ -55,6 +55,10 @@ class Driver:
         self.client = tenure.Client(**options_of(command))
         return {"shown": repr(self.client)}
 
+    def close_client(self, command: Json) -> Json:
+        self.client.close()
+        return {}
+
     def acquire(self, command: Json) -> Json:
         lease = self.client.lease(command["name"], timeout=wait_of(command), **options_of(command)).__enter__()
         self.leases[command.get("as", command["name"])] = lease

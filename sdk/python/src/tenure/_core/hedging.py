@@ -41,6 +41,7 @@ class HedgedRequest:
     ) -> None:
         self._transport, self._request, self._time_left = transport, request, time_left
         self._lease_left = lease_left
+        self._is_renewal = request.path == "/v1/renew"
         self._begun = clock.now()
         # The open attempts, with the oldest first.
         self._open: dict[asyncio.Task[Json], _Attempt] = {}
@@ -121,6 +122,8 @@ class HedgedRequest:
 
         purpose = Purpose.HEDGE if self._open else Purpose.RENEWAL
         exchange = Exchange(endpoint, purpose, others_first if silent else None, lease_left=self._lease_left)
+        if self._is_renewal:
+            exchange.take_standby = self._transport.standby.take
         attempt = _Attempt(exchange, clock.now(), bool(fallback))
         self._open[keep(asyncio.create_task(self._answer(attempt.exchange, timeout)), set())] = attempt
 
@@ -138,6 +141,8 @@ class HedgedRequest:
             overtaken = attempts[: attempts.index(self._open[task])]
             self._transport.won(winner, [attempt.exchange for attempt in overtaken])
         self._transport.answered(winner.endpoint)
+        if self._is_renewal:
+            self._transport.standby.renewed(winner)
         return sent
 
     def _failed(self, task: asyncio.Task[Json], error: BaseException) -> None:
@@ -145,6 +150,11 @@ class HedgedRequest:
         is_temporary = isinstance(error, (NotApplied, OutcomeUnknown))
         if not isinstance(error, TenureError) or not (is_temporary or self._open):
             raise error
+        if exchange.blames_standby:
+            # The same replica gets a new connection at once.
+            self._tried[exchange.endpoint] -= 1
+            self._due.insert(0, 0.0)
+            return
         self._error = error
         self._transport.failed(exchange, error)
         if exchange.sent:

@@ -34,6 +34,15 @@ class Connection(NamedTuple):
     writer: asyncio.StreamWriter
     address: Address
 
+    @property
+    def is_open(self) -> bool:
+        """Tells whether neither end has closed it, as far as is known."""
+        return not (self.reader.at_eof() or self.writer.is_closing())
+
+    def close(self) -> None:
+        """Closes it at once."""
+        _abort(self.writer)
+
 
 class Request(NamedTuple):
     """A request. Its fields go into the query or the body, as the method demands."""
@@ -63,7 +72,7 @@ class Endpoint:
     def unused(self, leave: int = 0) -> Connection | None:
         """Returns a connection that was given back, if more than `leave` are still open."""
         for connection in list(self._idle):
-            if connection.reader.at_eof() or connection.writer.is_closing():
+            if not connection.is_open:
                 self._drop(connection)
         if len(self._idle) <= leave:
             return None
@@ -120,13 +129,22 @@ class Exchange:
         self.endpoint = endpoint
         self._purpose, self._choose, self._kept, self._lease_left = purpose, choose, kept, lease_left
         self.address: Address | None = None
-        self.sent = self._was_used = False
+        # The Tenure-Standby header of the response.
+        self.announcement = ""
+        # The function gives up the standby connection to an endpoint. Only renewals have it.
+        self.take_standby: Callable[[Endpoint], Connection | None] = lambda _: None
+        self.sent = self._was_used = self._uses_standby = False
         self._connection: Connection | None = None
         self._status = 0
         self._buffer = bytearray()
         self._chunked = self._complete = self._reusable = False
         # The bytes that are left of the chunk or the body. None means that the body ends with the connection.
         self._left: int | None = None
+
+    @property
+    def blames_standby(self) -> bool:
+        """Tells whether a failure may only mean that the standby connection had been closed."""
+        return self._uses_standby and not self._status
 
     async def send(self, request: Request, timeout: float) -> Json:
         """Sends the request, and returns the first message."""
@@ -165,7 +183,19 @@ class Exchange:
         # While the reserve is not whole, an unused connection may have one of its descriptors.
         if self._choose or (self._purpose is Purpose.STREAM and not Runtime.current().reserve.fill()):
             return None
-        return self.endpoint.unused(self._kept)
+        if unused := self.endpoint.unused(self._kept):
+            return unused
+        standby = self.take_standby(self.endpoint)
+        self._uses_standby = standby is not None
+        return standby
+
+    async def _more_headers(self, request: Request) -> list[str]:
+        lines = [f"Tenure-Report: {request.report}"] if request.report else []
+        if token := await self.endpoint.settings.token():
+            lines.append(f"Authorization: Bearer {token}")
+        elif authorization := self.endpoint.settings.authorizations.get(self.endpoint.url):
+            lines.append(f"Authorization: {authorization}")
+        return lines
 
     def _goes_to(self, address: Address) -> None:
         self.address = address
@@ -183,13 +213,8 @@ class Exchange:
             "Content-Type: application/json",
             f"Content-Length: {len(body)}",
             f"Tenure-Timeout: {duration_of(timeout)}",
+            *await self._more_headers(request),
         ]
-        if request.report:
-            lines.append(f"Tenure-Report: {request.report}")
-        if token := await self.endpoint.settings.token():
-            lines.append(f"Authorization: Bearer {token}")
-        elif authorization := self.endpoint.settings.authorizations.get(self.endpoint.url):
-            lines.append(f"Authorization: {authorization}")
         unused, choose = self._unused(), self._choose or list
         self._connection = unused or await self.endpoint.connect(self._purpose, choose, self._goes_to, self._lease_left)
         reader, writer, self.address = self._connection
@@ -202,6 +227,7 @@ class Exchange:
             raise ValueError("the answer is not HTTP; check the port")
         headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
         self._status = int(first[9:12])
+        self.announcement = headers.get("tenure-standby", "")
         self._chunked = headers.get("transfer-encoding") == "chunked"
         self._reusable = first.startswith("http/1.1") and headers.get("connection") != "close"
         if "content-length" in headers and not self._chunked:

@@ -72,6 +72,8 @@ class Runtime:
         # The checks of the debug mode compare ids of threads, which change when a program patches.
         self.loop.set_debug(False)
         self.reserve, self.standby = Reserve(), Standby()
+        # The number of standby connections that the clients of this process have, or are opening.
+        self.standby_connections = 0
         self.streams: weakref.WeakSet[asyncio.StreamWriter] = weakref.WeakSet()
         self.cleanups: set[asyncio.Task[Any]] = set()
         self.closed_at_exit: weakref.WeakSet[Closing] = weakref.WeakSet()

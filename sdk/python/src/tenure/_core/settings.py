@@ -40,6 +40,8 @@ class _ClientFields(TypedDict, total=False):
     """A file with a bearer token, which is read before each request. Default: TENURE_TOKEN_FILE."""
     discovery: bool
     """True if the client also uses the replicas that the cluster advertises. Default: True."""
+    standby_connection: bool
+    """True if a holder keeps an idle TLS connection to a second replica, for a faster failover. Default: True."""
     release_at_exit: bool
     """True to release all leases when the program ends without `close`. Default: False, so that they run out."""
 
@@ -72,6 +74,7 @@ class Settings:
         self.request_timeout = options.get("request_timeout", 10.0)
         self.attempt_timeout = options.get("attempt_timeout", 3.0)
         self.discovery = options.get("discovery", True)
+        self.standby_connection = options.get("standby_connection", True)
         self.release_at_exit = options.get("release_at_exit", False)
         ca = _source("ca", options.get("ca"), options.get("ca_pem")) or env.get("TENURE_CA")
         cert = _source("cert", options.get("cert"), options.get("cert_pem")) or env.get("TENURE_CERT")

@@ -23,6 +23,7 @@ from .http import Endpoint, Exchange, Request
 from .pacing import Latency, Pace
 from .runtime import Coro, T, keep, log
 from .settings import Settings
+from .standby import StandbyConnection
 
 # All durations are seconds.
 MIN_BACKOFF = 0.01
@@ -72,6 +73,9 @@ class Transport:
         self.tasks: set[asyncio.Task[Any]] = set()
         self.closed = False
         self.latency = Latency()
+        self.standby = StandbyConnection(self)
+        # The endpoint of the standby connection, which follows the one in use until it fails.
+        self._preferred: Endpoint | None = None
         self._discovered = clock.now()
         self._discovery_interval = 0.0
         # The time of the next search for the home, if one is planned.
@@ -113,7 +117,7 @@ class Transport:
         endpoint = exchange.endpoint
         if exchange.address:
             endpoint.addresses.failed(exchange.address)
-        endpoint.has_failed = True
+        self._mark_failed(endpoint)
         # A client stays with its only replica if that has answered, and its connections are then sound.
         if not (error and error.reason) or self._has_choice():
             endpoint.disconnect()
@@ -125,10 +129,18 @@ class Transport:
         """Goes on with the replica that has answered a hedged request first. The overtaken attempts were older."""
         for loser in overtaken:
             if (loser.endpoint, loser.address) != (winner.endpoint, winner.address):
-                loser.endpoint.has_failed = True
+                self._mark_failed(loser.endpoint)
         if overtaken or winner.endpoint is not self.endpoints[0]:
             self._move(winner.endpoint, winner.address)
             self._plan_search(home.DELAY_AFTER_FAILURE)
+
+    def prefer(self, endpoint: Endpoint | None) -> None:
+        """Makes an endpoint the next to be tried. None restores the usual order."""
+        self._preferred = endpoint
+        first, *others = self.endpoints
+        # Those that have failed stay in the order of their failures.
+        others.sort(key=lambda it: (it is not endpoint, math.inf if it.has_failed else self._rank(it.url)))
+        self.endpoints = [first, *others]
 
     def answered(self, endpoint: Endpoint) -> None:
         """Looks for other replicas and for the home, if that is due. An idle client thus sends nothing."""
@@ -144,6 +156,15 @@ class Transport:
         """Returns the place of a URL or an address in the random order of this client."""
         return random.Random(f"{self._seed} {replica}").random()
 
+    def _place(self, endpoint: Endpoint) -> tuple[bool, bool, float]:
+        """Returns the key by which the endpoints follow the one in use."""
+        return endpoint is not self._preferred, endpoint.has_failed, self._rank(endpoint.url)
+
+    def _mark_failed(self, endpoint: Endpoint) -> None:
+        endpoint.has_failed = True
+        if endpoint is self._preferred:
+            self._preferred = None
+
     def _has_choice(self) -> bool:
         return len(self.endpoints) > 1 or len(self.endpoints[0].addresses.known) > 1
 
@@ -154,7 +175,7 @@ class Transport:
     def _move(self, endpoint: Endpoint, address: Address | None) -> None:
         if address:
             endpoint.addresses.prefer(address)
-        self.endpoints = sorted(self.endpoints, key=lambda it: (it is not endpoint, it.has_failed, self._rank(it.url)))
+        self.endpoints = sorted(self.endpoints, key=lambda it: (it is not endpoint, self._place(it)))
         for other in self.endpoints:
             other.disconnect(but=address if other is endpoint else None)
 
@@ -193,7 +214,7 @@ class Transport:
         same = (await self._identities(endpoint))["header"]["clusterId"] == cluster_id
         if same and all(known.url != endpoint.url for known in self.endpoints):
             first, *others = *self.endpoints, endpoint
-            self.endpoints = [first, *sorted(others, key=lambda it: (it.has_failed, self._rank(it.url)))]
+            self.endpoints = [first, *sorted(others, key=self._place)]
             self._plan_search(home.FIRST_DELAY)
 
     async def _identities(self, endpoint: Endpoint) -> Json:
