@@ -93,6 +93,12 @@ func (a *addresses) get(ctx context.Context, left time.Duration) ([]netip.Addr, 
 	return nil, fmt.Errorf("the name server has not answered for %s yet", a.host)
 }
 
+func (a *addresses) list() []netip.Addr {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	return slices.Clone(a.known)
+}
+
 func (a *addresses) count() int {
 	a.mutex.Lock()
 	defer a.mutex.Unlock()

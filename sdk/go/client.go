@@ -60,6 +60,9 @@ func NewWithCredentials(config Config, credentials Credentials) (*Client, error)
 	c.open, c.close = context.WithCancel(context.Background())
 	c.abandoned.open = c.open
 	c.openReports = make(chan struct{}, maxOpenReports)
+	if !config.NoStandbyConnection {
+		t.standby = &standby{transport: t, open: c.open}
+	}
 	if config.Discovery {
 		t.discovery = &discovery{transport: t, open: c.open, given: t.list()}
 	}

@@ -31,6 +31,9 @@ type Config struct {
 	TokenFile string
 	// Logger gets the warnings about trouble that no call returns yet. The default is that of log/slog.
 	Logger *slog.Logger
+	// NoStandbyConnection turns off the idle connection to a second replica, with which a client that holds a lease
+	// fails over without a TLS handshake. A client keeps one only if it reaches the replicas directly, over TLS.
+	NoStandbyConnection bool
 }
 
 func (c Config) transport(credentials Credentials) (*transport, error) {

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
 	"net/url"
 	"sync/atomic"
@@ -48,9 +49,31 @@ type route struct {
 	ctx        context.Context
 	connection *connection
 	address    atomic.Pointer[netip.Addr]
+	// announcement is the Tenure-Standby header of the response.
+	announcement string
+	// blamesStandby is set if a failure may only mean that the standby connection had been closed.
+	blamesStandby bool
 }
 
 type routeKey struct{}
+
+// begin returns the context of a request on a connection, and the place that gets its socket once it has one.
+func (r *route) begin(ctx context.Context, c *connection) (context.Context, *atomic.Pointer[checkedConn]) {
+	var connected atomic.Pointer[checkedConn]
+	r.connection, r.ctx = c, ctx
+	c.socket.Store(nil)
+	return httptrace.WithClientTrace(context.WithValue(ctx, routeKey{}, r), &httptrace.ClientTrace{
+		GotConn: func(got httptrace.GotConnInfo) {
+			connected.Store(got.Conn.(*checkedConn))
+			r.use(got.Conn)
+		},
+		PutIdleConn: func(err error) {
+			if err == nil {
+				c.socket.Store(connected.Load())
+			}
+		},
+	}), &connected
+}
 
 func (r *route) use(conn net.Conn) {
 	if remote, ok := conn.RemoteAddr().(*net.TCPAddr); ok {

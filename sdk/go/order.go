@@ -43,6 +43,14 @@ func (t *transport) avoid(e *endpoint) {
 	})
 }
 
+// prefer makes an endpoint the next to be tried. Nil restores the usual order.
+func (t *transport) prefer(e *endpoint) {
+	t.reorder(func() *endpoint {
+		t.preferred = e
+		return t.endpoints[0]
+	})
+}
+
 // follow goes on with an endpoint that has answered a renewal in place of the current one.
 func (t *transport) follow(e *endpoint) {
 	t.reorder(func() *endpoint {
@@ -56,6 +64,9 @@ func (t *transport) follow(e *endpoint) {
 // markFailed puts an endpoint behind those that have failed earlier. The caller has the mutex.
 func (t *transport) markFailed(e *endpoint) {
 	e.failedAt = now()
+	if t.preferred == e {
+		t.preferred = nil
+	}
 	t.searchDue = now() + laterSearch.pick()
 }
 
@@ -68,8 +79,10 @@ func (t *transport) reorder(change func() *endpoint) {
 	slices.SortFunc(t.endpoints, func(a, b *endpoint) int {
 		return cmp.Or(cmp.Compare(a.failedAt, b.failedAt), byRank(a, b))
 	})
-	if at := slices.Index(t.endpoints, first); at > 0 {
-		t.endpoints = slices.Insert(slices.Delete(t.endpoints, at, at+1), 0, first)
+	for _, e := range []*endpoint{t.preferred, first} {
+		if at := slices.Index(t.endpoints, e); at > 0 {
+			t.endpoints = slices.Insert(slices.Delete(t.endpoints, at, at+1), 0, e)
+		}
 	}
 }
 

@@ -83,11 +83,15 @@ func (r *renewal) run() *lane {
 			if l.failure == nil {
 				cancel(errOvertaken)
 				r.transport.latency.wasRenewalSlow.Store(isRenewalSlow(now()-l.sent, r.interval))
+				r.transport.standby.renewed(l.endpoint, l.route.announcement)
 				return l
 			}
 			r.noteFailure(l.failure)
 			// Clients that have lost the same replica come back at different times.
 			l.due = l.sent + r.pause/2 + rand.N(1+r.pause/2)
+			if l.route.blamesStandby {
+				l.due = l.sent
+			}
 			r.fallBack(l)
 		case <-time.After(min(wakeAt, r.hedgeDue()) - now()):
 		}

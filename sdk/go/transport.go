@@ -9,7 +9,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptrace"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,6 +41,8 @@ type transport struct {
 	tokenSource *tokenSource
 	// discovery is nil unless it is switched on.
 	discovery *discovery
+	// standby is nil if it is switched off.
+	standby *standby
 	// served is set once a replica has answered, which proves the settings right.
 	served atomic.Bool
 	// lookups begins the first lookups of all names together, so that their times do not add up.
@@ -54,6 +55,8 @@ type transport struct {
 	mutex sync.Mutex
 	// endpoints begins with the one in use. The others follow by their rank, and those that have failed come last.
 	endpoints []*endpoint
+	// preferred is the endpoint of the standby connection, which follows the one in use until it fails, or nil.
+	preferred *endpoint
 	// searchDue is the time of the next search for the home. It is noTime from a search until a failure.
 	searchDue time.Duration
 }
@@ -194,7 +197,7 @@ func (t *transport) attempt(
 	}
 	failure.Message = e.url + ": " + failure.Message
 	// A caller whose deadlines are shorter than an attempt must get away from a frozen replica, too.
-	if ctx.Err() == nil || !heard && context.Cause(ctx) != errOvertaken {
+	if !used.blamesStandby && (ctx.Err() == nil || !heard && context.Cause(ctx) != errOvertaken) {
 		t.failed(e, used, failure)
 	}
 	return heard, failure
@@ -248,6 +251,7 @@ func (t *transport) exchange(
 		return false, failure
 	}
 	defer response.Body.Close()
+	used.announcement = response.Header.Get(standbyHeader)
 	if response.StatusCode != http.StatusOK {
 		body, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBytes))
 		if failure = parseError(response.StatusCode, body); failure.Reason != "" && !failure.temporary() {
@@ -287,20 +291,15 @@ func (t *transport) send(
 		method = http.MethodPost
 		content, _ = json.Marshal(body) // Strings, integers and bytes always have a JSON form.
 	}
-	var connected atomic.Pointer[checkedConn]
-	connection := t.pool.take(e, c.mayTakeReserved)
-	used.connection, used.ctx = connection, ctx
-	ctx = httptrace.WithClientTrace(context.WithValue(ctx, routeKey{}, used), &httptrace.ClientTrace{
-		GotConn: func(got httptrace.GotConnInfo) {
-			connected.Store(got.Conn.(*checkedConn))
-			used.use(got.Conn)
-		},
-		PutIdleConn: func(err error) {
-			if err == nil {
-				connection.socket.Store(connected.Load())
-			}
-		},
-	})
+	var connection *connection
+	if used.isRenewal && t.pool.reserved() != e {
+		connection = t.standby.take(e)
+	}
+	usesStandby := connection != nil
+	if !usesStandby {
+		connection = t.pool.take(e, c.mayTakeReserved)
+	}
+	ctx, connected := used.begin(ctx, connection)
 	request, err := http.NewRequestWithContext(ctx, method, e.url+path, bytes.NewReader(content))
 	if err != nil {
 		return nil, errorf(Misuse, "%w", err)
@@ -326,6 +325,7 @@ func (t *transport) send(
 		request.SetBasicAuth(e.user.Username(), password)
 	}
 	response, err := connection.http.RoundTrip(request)
+	used.blamesStandby = usesStandby && err != nil
 	var wrong *mismatch
 	switch {
 	case err == nil:

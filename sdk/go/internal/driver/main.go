@@ -24,6 +24,7 @@ type command struct {
 	TokenFile            string  `json:"token_file"`
 	Timeout              float64 `json:"timeout_ms"`
 	Duration             float64 `json:"duration_ms"`
+	Standby              *bool   `json:"standby_connection"`
 	Discovery, Reclaim   bool
 	As, Successor        string
 	Limit, Weight        int
@@ -95,6 +96,8 @@ func (d *driver) run(c command, result answer) (err error) {
 		return cancelled(c, c.options())
 	case d.client == nil:
 		return errors.New("the driver has no client")
+	case c.Do == "close_client":
+		return d.client.Close()
 	case c.Do == "acquire" && c.Wait > 0:
 		lease, err = d.client.Acquire(waiting, c.Name, c.options())
 	case c.Do == "acquire":
@@ -209,7 +212,7 @@ func (d *driver) connect(c command, result answer) (err error) {
 		URLs: c.URLs, Timeout: millis(c.Timeout), CAFile: c.CA, CertFile: c.Cert, KeyFile: c.Key,
 		BearerToken: c.Token, TokenFile: c.TokenFile,
 	}
-	set(&config, fields{"Discovery": c.Discovery})
+	set(&config, fields{"Discovery": c.Discovery, "NoStandbyConnection": c.Standby != nil && !*c.Standby})
 	d.client, err = tenure.New(config)
 	result["shown"] = fmt.Sprintf("%+v", d.client)
 	return err
