@@ -29,6 +29,11 @@ export interface ClientOptions {
   tokenFile?: string;
   /** Also uses the replicas that the cluster advertises. The default is false. */
   discovery?: boolean;
+  /**
+   * Keeps an idle connection to a second replica while the client holds a lease, so that a failover needs no TLS
+   * handshake. It applies only to direct TLS connections. The default is true.
+   */
+  standbyConnection?: boolean;
 }
 
 /** The option that every call has. */

@@ -18,6 +18,7 @@ export function configure({
   tokenFile = process.env.TENURE_TOKEN_FILE,
   bearerToken,
   discovery,
+  standbyConnection = true,
 }) {
   if (!(timeoutMs > 0)) throw misuse('timeoutMs must be positive');
   const hasCert = certFile || certPem;
@@ -29,7 +30,7 @@ export function configure({
     const certificates = hasTls ? new Certificates({ caFile, certFile, keyFile, caPem, certPem, keyPem }) : undefined;
     const tokenFunction = typeof bearerToken === 'function' ? new TokenFunction(bearerToken) : undefined;
     const token = tokenFunction ? (waitMs) => tokenFunction.get(waitMs) : tokenSource(bearerToken, tokenFile);
-    return { urls, timeoutMs, token, tokenFunction, certificates, discovery };
+    return { urls, timeoutMs, token, tokenFunction, certificates, discovery, standbyConnection };
   } catch (error) {
     throw misuse(error.message, error);
   }

@@ -45,6 +45,19 @@ export class Endpoint {
     return this.#name?.known.length || 1;
   }
 
+  get isSecure() {
+    return this.#protocol === https;
+  }
+
+  get port() {
+    return Number(this.#url.port) || (this.isSecure ? 443 : 80);
+  }
+
+  /** The addresses of the host that are known now. */
+  get addresses() {
+    return this.#name?.known.map((it) => it.address) ?? [this.#url.hostname.replace(/^\[|\]$/g, '')];
+  }
+
   /** Tells whether a connection has to wait for the name server. */
   get awaitsName() {
     return this.#name?.isAwaited ?? false;
@@ -63,14 +76,14 @@ export class Endpoint {
   }
 
   /** Returns a connection whose socket its first request makes. With little time left, it waits less for an address. */
-  newConnection(leftMs = Infinity) {
+  newConnection(leftMs = Infinity, agentOptions = {}) {
     const options = { ...AGENT_OPTIONS, secureContext: this.#context, lookup: this.#lookup.bind(this, leftMs) };
     const dialer = this.#dialer ?? new this.#protocol.Agent(options);
     this.#dialer = dialer;
     // With enough time left, the default of the process applies, which the program may have chosen.
     const delay = nextAddressDelay(leftMs);
     const urgency = delay < nextAddressDelay(Infinity) ? { autoSelectFamilyAttemptTimeout: delay } : {};
-    return new Connection(this, dialer, new this.#protocol.Agent({ ...options, ...urgency }));
+    return new Connection(this, dialer, new this.#protocol.Agent({ ...options, ...urgency, ...agentOptions }));
   }
 
   /** @param {Connection} connection */
@@ -121,8 +134,7 @@ export class Endpoint {
    */
   timeToConnect(timeout) {
     const host = this.#inOrder()[0]?.address ?? this.#url.hostname.replace(/^\[|\]$/g, '');
-    const port = Number(this.#url.port) || (this.#protocol === https ? 443 : 80);
-    const socket = connect({ host, port, timeout, lookup: this.#lookup.bind(this, Infinity) }).unref();
+    const socket = connect({ host, port: this.port, timeout, lookup: this.#lookup.bind(this, Infinity) }).unref();
     const begun = performance.now();
     return new Promise((resolve) => {
       socket.on('connect', () => resolve(performance.now() - begun));

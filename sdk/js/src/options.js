@@ -89,6 +89,7 @@ export const CLIENT = {
   bearerToken: mustBe('a string or a function', (value) => !value || ['string', 'function'].includes(typeof value)),
   tokenFile: unchecked,
   discovery: flag,
+  standbyConnection: flag,
 };
 /** @type {Checks} The options that every kind of hold has. */
 const TERMS = {

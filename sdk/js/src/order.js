@@ -17,6 +17,8 @@ export class Order {
   endpoints;
   /** @type {Endpoint[]} The endpoints that have failed since the last search, with the latest last. */
   #failed = [];
+  /** @type {Endpoint | undefined} That of the standby connection, which follows the one in use until it fails. */
+  #preferred;
   /** The time of the next search. It is infinite from a search until a failure. */
   #searchDue = randomTime(FIRST_SEARCH_MS);
   #onChange;
@@ -56,6 +58,15 @@ export class Order {
   }
 
   /**
+   * Makes an endpoint the next to be tried. Without one, it restores the usual order.
+   * @param {Endpoint} [endpoint]
+   */
+  prefer(endpoint) {
+    this.#preferred = endpoint;
+    this.#sort(this.current);
+  }
+
+  /**
    * Goes on with an endpoint that has answered a renewal in place of the current one.
    * @param {Endpoint} endpoint
    */
@@ -85,6 +96,7 @@ export class Order {
 
   /** @param {Endpoint} endpoint */
   #markFailed(endpoint) {
+    if (endpoint === this.#preferred) this.#preferred = undefined;
     this.#failed = [...this.#failed.filter((it) => it !== endpoint), endpoint];
     this.#searchDue = randomTime(LATER_SEARCH_MS);
   }
@@ -92,7 +104,10 @@ export class Order {
   /** @param {Endpoint} [first] */
   #sort(first) {
     /** @param {Endpoint} endpoint */
-    const placeOf = (endpoint) => (endpoint === first ? -2 : this.#failed.indexOf(endpoint));
+    const placeOf = (endpoint) => {
+      if (endpoint === first) return -3;
+      return endpoint === this.#preferred ? -2 : this.#failed.indexOf(endpoint);
+    };
     this.endpoints = this.endpoints.toSorted((one, other) => placeOf(one) - placeOf(other) || byRank(one, other));
     this.#onChange();
   }

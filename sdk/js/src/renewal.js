@@ -109,6 +109,7 @@ export class Renewal {
         for (const { route } of this.#lanes) if (route) route.isDetached = true;
         this.#transport.latency.wasRenewalSlow = isRenewalSlow(now() - lane.sent, this.#interval);
         this.#onAnswer({ sent: lane.sent, results });
+        this.#transport.standby?.renewed(endpoint, lane.route.announcement);
         break;
       }
       clearTimeout(this.#timer);
@@ -117,7 +118,7 @@ export class Renewal {
       if (this.#ended.signal.aborted) return;
       this.#noteFailure(error);
       // Clients that have lost the same replica come back at different times.
-      lane.due = lane.sent + (this.#pause * (1 + Math.random())) / 2;
+      lane.due = lane.sent + (lane.route.blamesStandby ? 0 : (this.#pause * (1 + Math.random())) / 2);
       if (lane.fallback) this.#lanes = this.#lanes.filter((it) => it !== lane);
       const { kind, reason } = Object(error);
       this.#unreachable.set(endpoint, kind === 'not_applied' && !reason);

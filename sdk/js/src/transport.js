@@ -9,6 +9,7 @@ import { Order } from './order.js';
 import { ATTEMPT_TIMEOUT_MS, Latency, Pace, releaseHedges, SHORT_TIMEOUT_MS } from './pacing.js';
 import { Pool } from './pool.js';
 import { sleep, unlessAborted } from './signals.js';
+import { Standby, STANDBY_HEADER } from './standby.js';
 import { Turns } from './turns.js';
 import { Outage, warn } from './warnings.js';
 import { seconds } from './wire.js';
@@ -68,6 +69,8 @@ const misconfigured = new WeakMap();
  * @property {(refusal?: TenureError) => void} [onAnswer] Is told of an answer before the connection is given back.
  * @property {import('./connection.js').Connection} [connection] The transport sets this and the address.
  * @property {string} [address]
+ * @property {string} [announcement] The Tenure-Standby header of the response.
+ * @property {boolean} [blamesStandby] True while a failure may only mean that the standby connection had been closed.
  */
 
 /** Sends calls to one replica until that fails, and then to the next. */
@@ -76,6 +79,8 @@ export class Transport {
   pool = new Pool(() => this.order.current);
   /** @type {Order} */
   order;
+  /** @type {Standby | undefined} */
+  standby;
   latency = new Latency();
   #config;
   #discovery;
@@ -89,6 +94,7 @@ export class Transport {
     this.#config = config;
     setMaxListeners(0, this.#closed.signal);
     this.order = new Order(config.urls.map((url) => new Endpoint(url, config.certificates)), () => this.pool.prune());
+    if (config.standbyConnection) this.standby = new Standby(this.order, this.pool, USER_AGENT);
     const ask = (endpoint, path) => {
       // A holder needs no second connection for this.
       const call = { path: () => path, isBackground: true, mayTakeReserved: true };
@@ -111,6 +117,7 @@ export class Transport {
     this.#closed.abort();
     clearTimeout(this.#preparation);
     this.#discovery = undefined;
+    this.standby?.close();
     this.pool.close();
   }
 
@@ -278,6 +285,7 @@ export class Transport {
       timer = setTimeout(expire, timeoutMs);
       if (call.isBackground) timer.unref();
       response = await new Promise((resolve, reject) => request.on('response', resolve).on('error', reject));
+      [route.announcement, route.blamesStandby] = [response.headers[STANDBY_HEADER], false];
       for await (const text of texts(response, call.maxSilenceMs && response.statusCode === 200)) {
         clearTimeout(timer);
         const message = parseMessage(response.statusCode, text);
@@ -298,7 +306,7 @@ export class Transport {
         : new TenureError(kind, message, { cause });
       if (error.status === 'UNAUTHENTICATED') this.#config.tokenFunction?.rejected();
       if (error.reason) route.onAnswer?.(error);
-      if (route.isDetached) throw error;
+      if (route.isDetached || route.blamesStandby) throw error;
       if (fault) {
         if (!isAboutOwnCertificate(cause)) misconfigured.set(error, endpoint);
         if (!endpoint.faults.has(fault)) warn(message);
@@ -367,7 +375,9 @@ export class Transport {
     if (call.report) headers['Tenure-Report'] = call.report;
     if (token) headers.Authorization = `Bearer ${token}`;
     const { endpoint, isFresh } = route;
-    route.connection = isFresh ? endpoint.newConnection() : this.pool.take(endpoint, call);
+    const standby = route.isRenewal && this.pool.reserved !== endpoint ? this.standby?.take(endpoint) : undefined;
+    route.blamesStandby = Boolean(standby);
+    route.connection = standby ?? (isFresh ? endpoint.newConnection() : this.pool.take(endpoint, call));
     return endpoint.send(route.connection, call.path(), headers, JSON.stringify(call.body));
   }
 }

@@ -14,6 +14,7 @@ const CLIENT_OPTIONS = {
   token_file: 'tokenFile',
   token: 'bearerToken',
   discovery: 'discovery',
+  standby_connection: 'standbyConnection',
 };
 const LEASE_OPTIONS = {
   holder: 'holder',
@@ -133,6 +134,7 @@ const COMMANDS = {
       return { number: null, token: null, ended: false };
     }
   },
+  close_client: () => client.close(),
   leave: ({ name }) => groups.get(name).leave(),
   close_group: ({ name, keep }) => groups.get(name).close({ keep }),
   async once(command) {
@@ -173,4 +175,4 @@ for await (const line of createInterface({ input: process.stdin })) {
   await new Promise((resolve) => process.stdout.write(`${JSON.stringify(answer)}\n`, resolve));
   if (command.steps?.includes('close')) break;
 }
-process.exit();
+if (!process.env.DRIVER_AWAITS_IDLE) process.exit();
