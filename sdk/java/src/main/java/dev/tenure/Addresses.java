@@ -118,6 +118,10 @@ final class Addresses {
         return known.isEmpty() ? null : known.get(0);
     }
 
+    synchronized List<InetAddress> list() {
+        return List.copyOf(known);
+    }
+
     synchronized int count() {
         return known.size();
     }

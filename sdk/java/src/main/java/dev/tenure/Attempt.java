@@ -25,6 +25,8 @@ final class Attempt implements AutoCloseable {
     final Endpoint endpoint;
     /** The receiver of a refusal, which comes before the connection is given back. */
     Consumer<TenureException> onRefusal = refusal -> {};
+    /** The Tenure-Standby header of the response, which may be empty. */
+    String announcement = "";
     private final Role role;
     private final Call call;
     private final String path;
@@ -33,6 +35,7 @@ final class Attempt implements AutoCloseable {
     private volatile Connection connection;
     private volatile InetAddress address;
     private int httpStatus;
+    private volatile boolean usesStandby;
     /** A flag that is set while nobody reads, and the connection is fit for another request. */
     private boolean resting;
 
@@ -73,10 +76,15 @@ final class Attempt implements AutoCloseable {
             }
         }
         close();
-        if (!call.isClosed()) {
+        if (!call.isClosed() && !blamesStandby()) {
             failed(failure);
         }
         throw failure;
+    }
+
+    /** Tells whether a failure may only mean that the standby connection had been closed. */
+    boolean blamesStandby() {
+        return usesStandby && httpStatus == 0;
     }
 
     boolean mayBeSent() {
@@ -146,6 +154,10 @@ final class Attempt implements AutoCloseable {
 
     private void send(byte[] request) throws IOException, InterruptedException {
         Connection opened = call.transport.pool.take(endpoint, call.mayTakeReserved);
+        if (opened == null && role == Role.RENEWAL) {
+            opened = call.transport.standby.take(endpoint);
+            usesStandby = opened != null;
+        }
         if (opened == null) {
             SocketChannel channel = new Dial(endpoint.addresses, endpoint.url.port(), call.left).connect(cutoff);
             address = channel.socket().getInetAddress();
@@ -156,6 +168,7 @@ final class Attempt implements AutoCloseable {
         address = opened.address;
         connection = opened;
         httpStatus = connection.exchange(request);
+        announcement = opened.announcement;
     }
 
     private TenureException failure(IOException error) {

@@ -17,6 +17,7 @@ public final class ClientBuilder {
 
     private String urls = variable("TENURE_URLS").orElse(null);
     private boolean discovery;
+    private boolean standbyConnection = true;
     private String namespace = "default";
     private Duration timeout = Duration.ofSeconds(10);
     private PemSource ca = fileOf("TENURE_CA");
@@ -58,6 +59,15 @@ public final class ClientBuilder {
     /** Lets the client also use the replicas that the cluster advertises. The default is false. */
     public ClientBuilder discovery(boolean discovery) {
         this.discovery = discovery;
+        return this;
+    }
+
+    /**
+     * Sets whether a client that holds a lease keeps an idle connection to a second replica, so that a failover needs
+     * no TLS handshake. It applies only to direct TLS connections. The default is true.
+     */
+    public ClientBuilder standbyConnection(boolean standbyConnection) {
+        this.standbyConnection = standbyConnection;
         return this;
     }
 
@@ -169,7 +179,7 @@ public final class ClientBuilder {
         } catch (Exception error) {
             throw new TenureException(Kind.MISUSE, "the credentials cannot be used: " + error.getMessage(), error);
         }
-        var transport = new Transport(checked, files, source, nanos, discovery, warnings);
+        var transport = new Transport(checked, files, source, nanos, discovery, standbyConnection, warnings);
         if (urls == null && !isSet("ignoreEnvironment") && variable("TENURE_ENDPOINTS").isPresent()) {
             transport.warnings.warn("urls", "this client uses the addresses of tenured dev: TENURE_ENDPOINTS is set, "
                     + "but only the command line and the Rust SDK read it: set TENURE_URLS to the HTTP addresses of "

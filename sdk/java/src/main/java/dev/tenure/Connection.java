@@ -31,6 +31,8 @@ final class Connection implements Closeable {
     private static final byte[] ENDING = "\r\n0\r\n\r\n".getBytes(StandardCharsets.US_ASCII);
 
     final InetAddress address;
+    /** The Tenure-Standby header of the last response, which may be empty. */
+    String announcement = "";
     private final SocketChannel channel;
     private final InputStream input;
     private final OutputStream output;
@@ -91,6 +93,7 @@ final class Connection implements Closeable {
         int status = Integer.parseInt(first.substring(9, 12));
         String length = status == 204 || status == 304 ? "0" : headers.get("content-length");
         chunked = headers.getOrDefault("transfer-encoding", "").endsWith("chunked");
+        announcement = headers.getOrDefault("tenure-standby", "");
         inChunk = false;
         left = chunked ? 0 : length == null ? Long.MAX_VALUE : Long.parseLong(length);
         keepAlive = first.startsWith("http/1.1") && !headers.getOrDefault("connection", "").contains("close")

@@ -15,6 +15,8 @@ final class Order {
     private final List<Endpoint> endpoints;
     /** The endpoints that have failed since the last search, with the latest last. */
     private final List<Endpoint> failed = new ArrayList<>();
+    /** The endpoint of the standby connection, which follows the one in use until it fails, or null. */
+    private Endpoint preferred;
     /** The time of the next search for the home. It is NEVER from a search until a failure. */
     private long searchDue = afterSeconds(1, 5);
 
@@ -51,6 +53,12 @@ final class Order {
         sort(endpoint == current() ? null : current());
     }
 
+    /** Makes an endpoint the next to be tried. Null restores the usual order. */
+    synchronized void prefer(Endpoint endpoint) {
+        preferred = endpoint;
+        sort(current());
+    }
+
     /** Goes on with an endpoint that has answered a renewal in place of the current one. */
     synchronized void follow(Endpoint endpoint) {
         if (endpoint != current()) {
@@ -83,6 +91,7 @@ final class Order {
     }
 
     private void markFailed(Endpoint endpoint) {
+        preferred = endpoint == preferred ? null : preferred;
         failed.remove(endpoint);
         failed.add(endpoint);
         postponeSearch();
@@ -90,6 +99,7 @@ final class Order {
 
     private void sort(Endpoint first) {
         endpoints.sort(Comparator.<Endpoint, Boolean>comparing(endpoint -> endpoint != first)
+                .thenComparing(endpoint -> endpoint != preferred)
                 .thenComparingInt(failed::indexOf).thenComparing(BY_RANK));
     }
 }

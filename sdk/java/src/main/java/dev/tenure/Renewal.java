@@ -139,6 +139,7 @@ final class Renewal {
             return;
         }
         keeper.renewed(holds, results, sent);
+        transport.standby.renewed(attempt.endpoint, attempt.announcement);
     }
 
     /** Returns the first of the endpoints that the fewest other lanes have. */
@@ -174,7 +175,7 @@ final class Renewal {
             }
             noteFailure(failure);
             // Clients that have lost the same replica come back at different times.
-            lane.due = lane.sent + (long) (pause * (1 + Math.random()) / 2);
+            lane.due = lane.sent + (lane.attempt.blamesStandby() ? 0 : (long) (pause * (1 + Math.random()) / 2));
             if (lane.fallback != null) {
                 lanes.remove(lane);
             }

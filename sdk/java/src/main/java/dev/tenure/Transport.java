@@ -16,7 +16,7 @@ final class Transport {
     /** The threads of all clients. The common pool is not used, because the work of the program could fill it. */
     static final Executor THREADS = Executors.newCachedThreadPool(Transport::daemon);
     /** A replica sheds the streams of an SDK only if it names its version. */
-    private static final String USER_AGENT = "tenure-java/0.1.6";
+    static final String USER_AGENT = "tenure-java/0.1.6";
 
     final long timeout;
     /** The files for TLS, or null if no URL uses it. */
@@ -26,6 +26,7 @@ final class Transport {
     final Pace.Latency latency = new Pace.Latency();
     final Order order;
     final Pool pool;
+    final Standby standby;
     /** The limit on concurrent release hedges, each of which takes a connection and a thread. */
     final Semaphore releaseHedges = new Semaphore(32);
     /** A flag that is set once a replica has answered, which proves the settings right. */
@@ -40,10 +41,11 @@ final class Transport {
 
     Transport(
             List<Url> urls, TlsFiles files, Callable<String> token, long timeout, boolean discovers,
-            Warnings warnings) {
+            boolean keepsStandby, Warnings warnings) {
         this.warnings = warnings;
         order = new Order(urls.stream().map(url -> new Endpoint(this, url)).toList());
         pool = new Pool(order);
+        standby = new Standby(this, keepsStandby);
         this.files = files;
         this.token = token;
         this.timeout = timeout;
@@ -111,6 +113,7 @@ final class Transport {
     /** Closes the idle connections. Later calls, such as a repeated release, each have a connection of their own. */
     synchronized void close() {
         closed = true;
+        standby.close();
         pool.close();
     }
 

@@ -162,6 +162,7 @@ final class Driver {
             case "next_shard" -> {
                 return nextShard(name, patience(command));
             }
+            case "close_client" -> client.close();
             case "leave" -> call(groups.get(name), "leave");
             case "close_group" -> call(groups.get(name), isSet(command, "keep") ? "closeKeepingShards" : "close");
             case "once" -> {
@@ -284,6 +285,9 @@ final class Driver {
             builder.bearerToken(command.text("token"));
         }
         switchOn(builder, command, "discovery");
+        if (command.text("standby_connection").equals("false")) {
+            call(builder, "standbyConnection", false);
+        }
         return builder.build();
     }
 

@@ -4,6 +4,7 @@ import static dev.tenure.Runner.equal;
 import static dev.tenure.Runner.fails;
 
 import java.io.IOException;
+import java.net.InetAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -117,6 +118,23 @@ final class VectorTests {
                 holds.addAll(Collections.nCopies((int) group.number("count"), hold));
             }
             equal(Keeper.batches(holds, 0).stream().map(List::size).toList().toString(), each.text("messages"));
+        }
+    }
+
+    public static void standbyDecisionsAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("standby.json", "direct")) {
+            var known = new ArrayList<InetAddress>();
+            for (Json address : each.list("addresses")) {
+                known.add(InetAddress.getByName(address.text("ip")));
+            }
+            boolean isDirect = Standby.isDirect(each.text("announced"), known, (int) each.number("port"));
+            equal(isDirect, each.text("direct").equals("true"));
+        }
+        for (Json each : cases("standby.json", "next")) {
+            equal(Standby.next(List.of(each.text("others").split(" ")), each.text("failed")), each.text("next"));
+        }
+        for (Json each : cases("standby.json", "caps")) {
+            equal(Standby.cap(each.number("descriptors")), each.number("cap"));
         }
     }
 
