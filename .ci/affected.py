@@ -62,7 +62,7 @@ RULES = {
     "sdk/go/*": f"sdk-go {SDK_USERS} postgresql",
     "sdk/js/*": f"sdk-js {SDK_USERS}",
     "sdk/java/*": f"sdk-java {SDK_USERS}",
-    "sdk-tests/behave.py sdk-tests/behaviour/scenes/*": "sdks",
+    "sdk-tests/behave.py sdk-tests/behaviour/scenes/* sdk-tests/standby.py": "sdks",
     "sdk-tests/election* sdk-tests/silent_node.py": "elections election-faults guard upgrades timed",
     "sdk-tests/short_leases.py": "timed",
     "sdk-tests/ending* sdk-tests/guard*": "elections guard upgrades",

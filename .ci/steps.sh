@@ -313,7 +313,7 @@ step_sdk_python() { timeout 900 sdk/python/test.sh; }
 step_sdk_go() { timeout 900 sdk/go/test.sh; }
 step_sdk_js() { timeout 900 sdk/js/test.sh; }
 step_sdk_java() { timeout 900 sdk/java/test.sh; }
-step_sdks() { timeout 900 sdk-tests/behave.py; }
+step_sdks() { timeout 900 sdk-tests/behave.py && timeout 900 sdk-tests/standby.py; }
 step_election_faults() { timeout 3000 sdk-tests/election_faults.py && timeout 900 sdk-tests/silent_node.py; }
 step_example() { TENURED=$optimised/tenured built service; }
 step_web() { timeout 900 tests/web/test.sh; }

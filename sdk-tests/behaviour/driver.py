@@ -2,7 +2,8 @@
 
 A driver reads one JSON object from each line of stdin, and answers each with one line on stdout before it reads the
 next. It is one process, so a script starts it with `exec`, and it exits at the end of stdin. It only translates, and
-never retries, checks a value or hides a secret.
+never retries, checks a value or hides a secret. With DRIVER_AWAITS_IDLE in its environment, it does not force its exit,
+so whatever keeps a program alive keeps the driver alive.
 - A success is `{"ok": true}` with the fields below.
 - A failure is `{"ok": false, "error": TEXT}`. The text is all that a program would log of the error, with its causes.
 - Warnings reach stderr in the way that they do in a program that configures nothing: `logging`, `log/slog`,
@@ -11,6 +12,7 @@ never retries, checks a value or hides a secret.
 The field `do` names one of these commands:
 - `connect` (client options): Makes the client of all later commands. The leases of an earlier one go on.
   Answer: `shown`: the client as `repr`, `%+v`, `inspect`, `toString` or `{:?}` print it.
+- `close_client`: Closes that client. The Rust driver does not get this command.
 - `acquire` (`name`, lease options): Acquires, and keeps the lease under its name. A lease that another holds for
   `wait_ms` is a failure. Answer: `token`, a number; `number`, which is null unless it is a sublease.
 - `acquire_all` (`leases`, `wait_ms`): Acquires a list of leases, each of which has a `name` and lease options, and
@@ -64,6 +66,7 @@ These are the client options:
 - `ca`, `cert`, `key`, `token_file`: Paths.
 - `token`: A bearer token.
 - `discovery`: True or false.
+- `standby_connection`: True or false. The Rust driver does not get it.
 
 These are the lease options:
 - `holder`, `reclaim`: A text, and true or false.
@@ -211,10 +214,19 @@ class Driver:
         """Returns all lines in both directions, with their times."""
         return [f"{at:5.1f} s {source:>7}: {line}" for at, source, line in self._lines]
 
-    def wait_for_exit(self) -> None:
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
+    def end_input(self) -> None:
+        """Closes the driver's stdin, which tells it to exit."""
+        if self._process.stdin:
+            self._process.stdin.close()
+
+    def wait_for_exit(self, seconds: float = ANSWER_TIMEOUT) -> None:
         """Waits until the driver has ended by itself."""
         try:
-            self._process.wait(ANSWER_TIMEOUT)
+            self._process.wait(seconds)
         except subprocess.TimeoutExpired:
             raise Failure("the driver does not exit") from None
 

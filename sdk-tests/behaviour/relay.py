@@ -18,8 +18,8 @@ PORT = 7700
 class Relay:
     """A loopback address that passes bytes on. It refuses connections until it is opened."""
 
-    def __init__(self, host: str) -> None:
-        self.host = host
+    def __init__(self, host: str, port: int = PORT) -> None:
+        self.host, self._port = host, port
         self.bytes_from_clients = 0
         # All connections since the last break, and the functions that see what clients send before it is passed on.
         self.links: list[Link] = []
@@ -67,8 +67,8 @@ class Relay:
     def drop_packets(self) -> Relay:
         """Lets nobody connect and tells nobody so, like a machine without power. The relay must be closed."""
         # Linux ignores further attempts while the queue of a listener is full.
-        listener = socket.create_server((self.host, PORT), backlog=0)
-        self._plugs += [listener, socket.create_connection((self.host, PORT))]
+        listener = socket.create_server((self.host, self._port), backlog=0)
+        self._plugs += [listener, socket.create_connection((self.host, self._port))]
         return self
 
     def break_connections(self) -> None:
@@ -90,7 +90,7 @@ class Relay:
 
     def _listen(self) -> None:
         if not self._listener:
-            self._listener = socket.create_server((self.host, PORT))
+            self._listener = socket.create_server((self.host, self._port))
             threading.Thread(target=self._accept, args=(self._listener,), daemon=True).start()
 
     def _accept(self, listener: socket.socket) -> None:
