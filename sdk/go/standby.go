@@ -22,6 +22,8 @@ const (
 	// A process has at most maxStandbys, or defaultStandbys if its limit of descriptors is unknown.
 	maxStandbys     = 4096
 	defaultStandbys = 128
+
+	maxStandbyDoublings = 4
 )
 
 var (
@@ -40,6 +42,12 @@ func standbyCap(limit uint64) int64 {
 		return defaultStandbys
 	}
 	return int64(min(limit/8, maxStandbys))
+}
+
+// standbyBackoff returns the factor of the delay after so many consecutive tries that no replica has accepted. It grows
+// because each costs a handshake, and a cluster can stay full.
+func standbyBackoff(rejections int) time.Duration {
+	return 1 << min(max(rejections-1, 0), maxStandbyDoublings)
 }
 
 // isDirect tells whether a replica has announced an address of its endpoint, so that no proxy stands between them.
@@ -142,11 +150,15 @@ func (s *standby) goesOn() bool {
 
 func (s *standby) run() {
 	var failed *endpoint
-	for sleep(s.open, firstStandby.pick()); s.goesOn(); sleep(s.open, laterStandby.pick()) {
+	rejections := 0
+	for sleep(s.open, firstStandby.pick()); s.goesOn(); sleep(s.open, laterStandby.pick()*standbyBackoff(rejections)) {
 		others := s.transport.list()[1:]
 		if standbys.Add(1) <= standbyCap(descriptors.Limit()) && len(others) > 0 {
 			e := nextStandby(others, failed)
-			s.keep(e)
+			rejections++
+			if wasAccepted := s.keep(e); wasAccepted {
+				rejections = 0
+			}
 			// If the client has moved there, the endpoint is not among the others of the next try.
 			failed = e
 		}
@@ -155,13 +167,14 @@ func (s *standby) run() {
 }
 
 // keep opens a standby, and refreshes it until it is taken, has failed, or is not wanted any more.
-func (s *standby) keep(e *endpoint) {
+func (s *standby) keep(e *endpoint) (wasAccepted bool) {
 	c := &connection{endpoint: e, http: e.http.Clone()}
 	c.http.IdleConnTimeout = standbyRefresh.most + markTimeout
 	for s.mark(c) {
+		wasAccepted = true
 		s.transport.prefer(e)
 		if isWithdrawn := s.offer(c); isWithdrawn {
-			return
+			return true
 		}
 		s.mutex.Lock()
 		isWanted := s.isWanted()
@@ -171,6 +184,7 @@ func (s *standby) keep(e *endpoint) {
 		}
 	}
 	s.discard(c)
+	return wasAccepted
 }
 
 // offer lets renewals take the connection until the next refresh. It tells whether a renewal has taken or closed it.

@@ -17,6 +17,9 @@ func TestStandbyDecisionsAreThoseOfTheVectors(t *testing.T) {
 	for _, c := range cases(t, "standby.json", "next") {
 		equal(t, nextStandby(strings.Fields(c["others"].(string)), c["failed"].(string)), c["next"].(string))
 	}
+	for _, c := range cases(t, "standby.json", "backoff") {
+		equal(t, float64(standbyBackoff(int(c["rejections"].(float64)))), c["factor"].(float64))
+	}
 	for _, c := range cases(t, "standby.json", "caps") {
 		equal(t, standbyCap(uint64(c["descriptors"].(float64))), int64(c["cap"].(float64)))
 	}

@@ -30,6 +30,7 @@ const HEADER: &str = "tenure-standby";
 const FIRST_DELAY: RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(10);
 /// The time before any later try. It keeps the handshakes of new standbys out of a failover.
 const RETRY_DELAY: RangeInclusive<Duration> = Duration::from_secs(30)..=Duration::from_secs(60);
+const MAX_DOUBLINGS: u32 = 4;
 /// The time between two markings, which is well below a replica's idle timeout.
 const REFRESH_DELAY: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(120);
 const MARK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,6 +42,13 @@ static IN_PROCESS: AtomicU64 = AtomicU64::new(0);
 /// Returns the largest number of standbys of a process with this soft limit of descriptors. `None` is no limit.
 fn process_cap(descriptors: Option<u64>) -> u64 {
     descriptors.map_or(MAX_PER_PROCESS, |limit| (limit / 8).min(MAX_PER_PROCESS))
+}
+
+/// Returns the time before a later try, after so many consecutive ones that no replica has accepted. It grows because
+/// each costs a handshake, and a cluster can stay full.
+fn retry_delay(rejections: u32) -> RangeInclusive<Duration> {
+    let factor = 1 << rejections.saturating_sub(1).min(MAX_DOUBLINGS);
+    *RETRY_DELAY.start() * factor..=*RETRY_DELAY.end() * factor
 }
 
 /// Tells whether an announcement is an address of an endpoint whose host name, if it has one, resolves to `resolved`.
@@ -102,7 +110,9 @@ impl Drop for Permit {
 enum End {
     /// The client has used it, or has moved to its replica.
     Taken,
-    /// The replica has rejected or closed it, or has not responded.
+    /// The replica has not accepted it, or is the one in use.
+    Rejected,
+    /// The replica has accepted it, and then closed it or not confirmed it.
     Failed,
     /// The client holds nothing, has no announcement, or is gone.
     Unwanted,
@@ -115,6 +125,7 @@ pub(crate) fn spawn(transport: &Arc<Transport>) -> JoinHandle<()> {
 
 async fn run(client: Weak<Transport>) {
     let mut failed: Option<String> = None;
+    let mut rejections = 0;
     pause(&client, FIRST_DELAY).await;
     while let Some(alternatives) = wanting(&client).map(|transport| transport.endpoints.alternatives()) {
         if let Some(address) = choose(&alternatives, failed.as_deref())
@@ -123,13 +134,14 @@ async fn run(client: Weak<Transport>) {
             let end = keep(&client, address).await;
             tracing::debug!(target: "tenure_client::standby", endpoint = address, ?end, "a standby has ended");
             client.upgrade().inspect(|transport| transport.endpoints.withdraw_standby());
+            rejections = if end == End::Rejected { rejections + 1 } else { 0 };
             match end {
                 End::Taken => failed = None,
-                End::Failed => failed = Some(address.clone()),
+                End::Rejected | End::Failed => failed = Some(address.clone()),
                 End::Unwanted => return,
             }
         }
-        pause(&client, RETRY_DELAY).await;
+        pause(&client, retry_delay(rejections)).await;
     }
 }
 
@@ -150,11 +162,11 @@ async fn keep(client: &Weak<Transport>, address: &str) -> End {
     else {
         return End::Unwanted;
     };
-    let Some(replica) = mark(&link, &channel).await else { return End::Failed };
+    let Some(replica) = mark(&link, &channel).await else { return End::Rejected };
     let taken = match wanting(client) {
         None => return End::Unwanted,
         // Two endpoints can be names of one replica.
-        Some(transport) if transport.wants_standby_beside() == Some(replica) => return End::Failed,
+        Some(transport) if transport.wants_standby_beside() == Some(replica) => return End::Rejected,
         Some(transport) => transport.endpoints.offer_standby(&link),
     };
     let refresh = async {
@@ -218,6 +230,12 @@ mod tests {
         assert_eq!([None, Some("a:1"), Some("b:1"), Some("c:1")].map(next), ["a:1", "b:1", "c:1", "a:1"]);
         assert_eq!(next(Some("gone:1")), "a:1");
         assert_eq!(choose(&[], None), None);
+    }
+
+    #[test]
+    fn delay_doubles_with_each_further_rejection_up_to_a_limit() {
+        let seconds = |rejections| retry_delay(rejections).end().as_secs();
+        assert_eq!([0, 1, 2, 3, 5, 6, u32::MAX].map(seconds), [60, 60, 120, 240, 960, 960, 960]);
     }
 
     #[test]

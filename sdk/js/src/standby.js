@@ -13,6 +13,7 @@ export const STANDBY_HEADER = 'tenure-standby';
 const FIRST_DELAY_MS = { least: 2000, most: 10_000 };
 /** The delay before a later try, which keeps the handshakes of new standbys out of a failover. */
 const LATER_DELAY_MS = { least: 30_000, most: 60_000 };
+const MAX_DOUBLINGS = 4;
 const REFRESH_DELAY_MS = { least: 60_000, most: 120_000 };
 const MARK_TIMEOUT_MS = 5000;
 /** The standby outlasts the time between two markings, and is not probed every second. */
@@ -29,6 +30,15 @@ let count = 0;
  */
 export function standbyCap(descriptors) {
   return descriptors ? Math.min(Math.floor(descriptors / 8), MAX_PER_PROCESS) : PER_PROCESS_IF_UNKNOWN;
+}
+
+/**
+ * Returns the factor of the delay before a later try. It grows because each costs a handshake, and a cluster can stay
+ * full.
+ * @param {number} rejections The number of consecutive tries that no replica has accepted.
+ */
+export function standbyBackoff(rejections) {
+  return 2 ** Math.min(Math.max(rejections - 1, 0), MAX_DOUBLINGS);
 }
 
 /**
@@ -84,6 +94,7 @@ export class Standby {
   #isMarking = false;
   /** @type {Endpoint | undefined} The endpoint of the last try. */
   #tried;
+  #rejections = 0;
   /** @type {ReturnType<typeof setTimeout> | undefined} It stays set for as long as a standby is wanted. */
   #timer;
   #isClosed = false;
@@ -136,8 +147,8 @@ export class Standby {
   }
 
   /** @param {Bounds} bounds */
-  #plan({ least, most }) {
-    this.#timer = setTimeout(() => this.#refresh(), least + Math.random() * (most - least));
+  #plan({ least, most }, factor = 1) {
+    this.#timer = setTimeout(() => this.#refresh(), (least + Math.random() * (most - least)) * factor);
     Object(this.#timer).unref();
   }
 
@@ -147,7 +158,7 @@ export class Standby {
     if (connection) count--;
     clearTimeout(this.#timer);
     [this.#connection, this.#timer] = [undefined, undefined];
-    if (this.#isWanted) this.#plan(LATER_DELAY_MS);
+    if (this.#isWanted) this.#plan(LATER_DELAY_MS, standbyBackoff(this.#rejections));
     return connection;
   }
 
@@ -164,6 +175,7 @@ export class Standby {
     const isAccepted = await this.#openAndMark().catch(() => false);
     this.#isMarking = false;
     if (!isAccepted || !this.#connection) return this.#discard();
+    this.#rejections = 0;
     this.#order.prefer(this.#connection.endpoint);
     this.#plan(REFRESH_DELAY_MS);
   }
@@ -174,6 +186,7 @@ export class Standby {
       if (count >= standbyCap(descriptorLimit())) return false;
       // If the client has moved to the endpoint of the last try, that is not among the others.
       this.#tried = nextStandby(this.#order.endpoints.slice(1), this.#tried);
+      this.#rejections++;
       this.#tried.readCertificates();
       this.#connection = this.#tried.newConnection(Infinity, AGENT_OPTIONS);
       count++;

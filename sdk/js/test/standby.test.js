@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { isDirect, nextStandby, standbyCap } from '../src/standby.js';
+import { isDirect, nextStandby, standbyBackoff, standbyCap } from '../src/standby.js';
 
 const vectors = JSON.parse(readFileSync(new URL('../../../sdk-tests/standby.json', import.meta.url)));
 
@@ -10,5 +10,6 @@ test('standby decisions are those of the vectors', () => {
     assert.equal(isDirect(announced, addresses.map(({ ip }) => ip), port), direct, announced);
   }
   for (const { others, failed, next } of vectors.next) assert.equal(nextStandby(others.split(' '), failed), next);
+  for (const { rejections, factor } of vectors.backoff) assert.equal(standbyBackoff(rejections), factor);
   for (const { descriptors, cap } of vectors.caps) assert.equal(standbyCap(descriptors), cap);
 });

@@ -6,7 +6,7 @@ import pytest
 from secure import SecureCluster
 from support import SDK, TIMEOUT
 
-from tenure._core.standby import is_direct, next_standby, standby_cap
+from tenure._core.standby import is_direct, next_standby, standby_backoff, standby_cap
 
 VECTORS = json.loads((SDK / "../../sdk-tests/standby.json").read_text())
 
@@ -20,6 +20,11 @@ def test_direct_connections_are_those_of_the_vectors(case):
 @pytest.mark.parametrize("case", VECTORS["next"])
 def test_next_endpoints_are_those_of_the_vectors(case):
     assert next_standby(case["others"].split(), case["failed"]) == case["next"]
+
+
+@pytest.mark.parametrize("case", VECTORS["backoff"])
+def test_backoffs_are_those_of_the_vectors(case):
+    assert standby_backoff(case["rejections"]) == case["factor"]
 
 
 @pytest.mark.parametrize("case", VECTORS["caps"])

@@ -26,6 +26,7 @@ E = TypeVar("E")
 FIRST_DELAY = 2.0, 10.0
 # The delay before a later try keeps the handshakes of new standbys out of a failover.
 LATER_DELAY = 30.0, 60.0
+MAX_DOUBLINGS = 4
 REFRESH_DELAY = 60.0, 120.0
 MARK_TIMEOUT = 5.0
 MAX_PER_PROCESS = 4096
@@ -38,6 +39,14 @@ _MARK = Request("GET", "/livez", {})
 def standby_cap(descriptors: int) -> int:
     """Returns the most standbys of a process with this soft limit of descriptors, which is 0 if it is unknown."""
     return min(descriptors // 8, MAX_PER_PROCESS) if descriptors else PER_PROCESS_IF_UNKNOWN
+
+
+def standby_backoff(rejections: int) -> int:
+    """Returns the factor of the delay after so many consecutive tries that no replica has accepted.
+
+    It grows because each costs a handshake, and a cluster can stay full.
+    """
+    return 1 << min(max(rejections - 1, 0), MAX_DOUBLINGS)
 
 
 def is_direct(announced: str, known: Sequence[tuple[str, int]]) -> bool:
@@ -122,6 +131,7 @@ class StandbyConnection:
         self._owner = owner
         # The announcement of the last renewal. It is empty unless that has proved a direct connection.
         self._in_use = ""
+        self._rejections = 0
         self._task: asyncio.Task[None] | None = None
         # The connection while a renewal may take it, and a future that is done when that time ends.
         self._offered: tuple[Endpoint, Connection, asyncio.Future[None]] | None = None
@@ -166,10 +176,11 @@ class StandbyConnection:
                 try:
                     # If the client has moved to the endpoint of the last try, that is not among the others.
                     tried = next_standby(self._owner.endpoints[1:], tried)
+                    self._rejections += 1
                     await self._keep(tried)
                 finally:
                     runtime.standby_connections -= 1
-            await asyncio.sleep(random.SystemRandom().uniform(*LATER_DELAY))
+            await asyncio.sleep(random.SystemRandom().uniform(*LATER_DELAY) * standby_backoff(self._rejections))
 
     async def _keep(self, endpoint: Endpoint) -> None:
         """Opens a standby, and refreshes it until it is taken, has failed, or is not wanted any more."""
@@ -184,6 +195,7 @@ class StandbyConnection:
                     connection = marking.detach()
                 if not connection or _direct_announcement(marking) in ("", self._in_use):
                     break
+                self._rejections = 0
                 self._owner.prefer(endpoint)
                 withdrawn = asyncio.get_running_loop().create_future()
                 self._offered = endpoint, connection, withdrawn

@@ -20,12 +20,17 @@ import java.util.regex.Pattern;
  */
 final class Standby {
     /** The bounds of a random delay, in seconds. */
-    private record Delay(long least, long most) {}
+    private record Delay(long least, long most) {
+        Delay times(long factor) {
+            return new Delay(least * factor, most * factor);
+        }
+    }
 
     /** The delay after the first announced renewal. A short-lived command ends before it. */
     private static final Delay FIRST = new Delay(2, 10);
     /** The delay before a later try, which keeps the handshakes of new standbys out of a failover. */
     private static final Delay LATER = new Delay(30, 60);
+    private static final int MAX_DOUBLINGS = 4;
     private static final Delay REFRESH = new Delay(60, 120);
     private static final long MARK_TIMEOUT = 5 * Clock.SECOND;
     private static final int MAX_PER_PROCESS = 4096;
@@ -40,6 +45,7 @@ final class Standby {
     private String inUse = "";
     /** The endpoint of the last try, or null. */
     private Endpoint tried;
+    private long rejections;
     /** The connection while a renewal may take it, or null. */
     private Connection offered;
     /** The next try or refresh. It is null while no standby is wanted. */
@@ -59,6 +65,14 @@ final class Standby {
     /** Returns the most standbys of a process with this soft limit of descriptors, which is 0 if it is unknown. */
     static long cap(long descriptors) {
         return descriptors == 0 ? PER_PROCESS_IF_UNKNOWN : Math.min(descriptors / 8, MAX_PER_PROCESS);
+    }
+
+    /**
+     * Returns the factor of the delay after so many consecutive tries that no replica has accepted. It grows because
+     * each costs a handshake, and a cluster can stay full.
+     */
+    static long backoff(long rejections) {
+        return 1L << Math.min(Math.max(rejections - 1, 0), MAX_DOUBLINGS);
     }
 
     /** Tells whether a replica has announced an address of its endpoint, so that no proxy stands between them. */
@@ -165,7 +179,7 @@ final class Standby {
         timer = null;
         plans++;
         if (isWanted()) {
-            plan(LATER);
+            plan(LATER.times(backoff(rejections)));
         }
     }
 
@@ -182,6 +196,7 @@ final class Standby {
         } else if (present == null) {
             // If the client has moved to the endpoint of the last try, that is not among the others.
             tried = next(endpoints.subList(1, endpoints.size()), tried);
+            rejections++;
             isCounted = true;
             COUNT.incrementAndGet();
         }
@@ -237,6 +252,7 @@ final class Standby {
             cutoff.cut();
             discard();
         } else {
+            rejections = 0;
             offered = accepted;
             transport.order.prefer(tried);
             plan(REFRESH);

@@ -133,6 +133,9 @@ final class VectorTests {
         for (Json each : cases("standby.json", "next")) {
             equal(Standby.next(List.of(each.text("others").split(" ")), each.text("failed")), each.text("next"));
         }
+        for (Json each : cases("standby.json", "backoff")) {
+            equal(Standby.backoff(each.number("rejections")), each.number("factor"));
+        }
         for (Json each : cases("standby.json", "caps")) {
             equal(Standby.cap(each.number("descriptors")), each.number("cap"));
         }
