@@ -199,7 +199,8 @@ def test_nothing_happens_without_the_variable(guard, connect, monkeypatch, caplo
     election = client.election("a")
     election.campaign()
     assert (client._session.guard, election.status().guarded, guard.connections) == (None, False, [])
-    assert CONSEQUENCE not in caplog.text
+    # The guard of an earlier test may still log that it is gone.
+    assert "The guard at ''" not in caplog.text
 
 
 @pytest.mark.parametrize("name", ["missing", "file", "x" * 200], ids=["missing", "file", "long"])
