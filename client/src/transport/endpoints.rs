@@ -327,6 +327,7 @@ impl Endpoints {
         let in_use = state.all[state.current].address.clone();
         state.all.retain(|known| known.given || known.address == in_use || live.contains(&known.address));
         state.current = state.all.iter().position(|known| known.address == in_use).unwrap_or_default();
+        state.standby.take_if(|(link, _)| state.all.iter().all(|known| known.address != link.address()));
         for known in &mut state.all {
             known.unadvertised = !live.contains(&known.address);
         }
@@ -472,6 +473,18 @@ mod tests {
         let other = &endpoints.alternatives()[0];
         let taken = endpoints.offer_standby(&Link::standby(other).0);
         endpoints.move_to(&Link::new(other));
+        assert!(taken.is_cancelled());
+    }
+
+    #[test]
+    fn standby_ends_when_its_endpoint_is_forgotten() {
+        let endpoints = endpoints(&["a:1"], 0).unwrap();
+        let learn = |live: &[&str]| endpoints.learn(&owned(live), &Random::seeded(1));
+        learn(&["b:1", "c:1"]);
+        let taken = endpoints.offer_standby(&Link::standby("b:1").0);
+        learn(&["b:1"]);
+        assert!(!taken.is_cancelled());
+        learn(&["c:1"]);
         assert!(taken.is_cancelled());
     }
 
