@@ -257,9 +257,11 @@ impl Caller {
         true
     }
 
-    /// Returns the number of connections from this source address that are not standbys.
-    pub(super) fn connections_of_source(&self) -> usize {
-        self.connection.of_source.connections.load(Ordering::Relaxed)
+    /// Returns the number of connections among which this source address divides its work in a round. A standby is not
+    /// one of them, and gets `None`.
+    pub(super) fn connections_of_source(&self) -> Option<usize> {
+        let connection = &self.connection;
+        (!connection.purpose.is_standby()).then(|| connection.of_source.connections.load(Ordering::Relaxed))
     }
 
     pub(super) fn time_of_source(&self) -> Arc<SourceTime> {

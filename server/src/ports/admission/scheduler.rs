@@ -364,7 +364,7 @@ async fn serve_connections<C, E>(
         accepted_so_far = accepted_so_far.wrapping_add(1);
         let max_age = max_age.map(|age| age.mul_f64(0.9 + f64::from(accepted_so_far % 64) / 320.0));
         connections.spawn(async move {
-            let allowance = || Work::per_connection(caller.connections_of_source());
+            let allowance = || caller.connections_of_source().map_or(MIN_OF_CONNECTION, Work::per_connection);
             let serving = serve_connection(connection, calls, budget, allowance, ending.clone());
             match until_old(serving, max_age, &ending).await {
                 Some(Ok(())) => {}

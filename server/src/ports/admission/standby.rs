@@ -27,6 +27,9 @@ const ANNOUNCE_BELOW_EIGHTHS: usize = 6;
 /// The eighths below which it accepts them. The margin is for clients that have already seen an announcement.
 const ACCEPT_BELOW_EIGHTHS: usize = 7;
 
+/// The earliest time that a connection can record for a renewal.
+const LONG_AGO_MS: u64 = 1;
+
 /// The request paths that concern standbys on a port.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StandbyPaths {
@@ -97,6 +100,8 @@ impl Caller {
         if purpose.is_standby.swap(false, Ordering::Relaxed) {
             // Its call has not begun yet, so it would look idle.
             self.port.spare(&self.connection, NEWCOMER_GRACE);
+            // Its holder renews on a schedule, so even its first renewal may share a log entry with others.
+            self.note_renewal(LONG_AGO_MS);
             self.port.update(&mut table, &self.connection);
         }
     }
@@ -204,7 +209,8 @@ mod tests {
         all.extend(connect(&port, "a:1", 2).await);
         assert!(send(&all[0], "/mark") && send(&all[2], "/mark"));
         all.extend(connect(&port, "a:1", 2).await);
-        assert_eq!(all[1].connect_info().connections_of_source(), 3, "a standby takes no share of a round");
+        let sharing = [1, 2].map(|at| all[at].connect_info().connections_of_source());
+        assert_eq!(sharing, [Some(3), None], "a standby has no share of a round");
         let mut queued = encrypted("a:1");
         queued.meets_queue = true;
         all.push(port.admit(queued).await.expect("it replaces the standby"));
@@ -222,6 +228,13 @@ mod tests {
         assert_eq!(port.standbys(), 0);
         all.extend(connect(&port, "a:1", 3).await);
         assert!(port.admit(encrypted("b:1")).await.is_none());
+    }
+
+    #[tokio::test]
+    async fn only_a_standby_has_a_silence_before_its_first_renewal() {
+        let all = connect(&port(8, 8).0, "a:1", 2).await;
+        assert!(send(&all[0], "/mark") && send(&all[0], "/renew") && send(&all[1], "/renew"));
+        assert_eq!([0, 1].map(|at| all[at].connect_info().note_renewal(5_001)), [Some(5_000), None]);
     }
 
     #[tokio::test]
