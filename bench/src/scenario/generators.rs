@@ -32,8 +32,8 @@ use crate::{
 const HOLDERS_PER_PROCESS: usize = 10_000;
 /// The number of holders that connect at the same time.
 const MAX_IN_FLIGHT: usize = 16;
-/// The time between two looks at the leases after a kill.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// The time between two looks at the leases after a kill. Their CPU time counts as part of the failover.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// The longest time after which a new SDK client probes for its nearest replica. A custom `dial` disables that.
 const PROBE_DELAY: Duration = Duration::from_secs(5);
 /// The longest time from a holder's first renewal to its first standby.

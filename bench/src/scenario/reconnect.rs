@@ -82,7 +82,7 @@ impl Reconnect {
         let mut generators = holders.start(cluster).await?;
         let standbys = holders.settle(cluster).await?.unwrap_or_default();
 
-        let (steady, threads) = (Cpu::begin(generators.pids(), cluster)?, usage::threads(&cluster.pids())?);
+        let (steady, threads) = (Cpu::begin([generators.pids(), cluster.pids()])?, usage::threads(&cluster.pids())?);
         tokio::time::sleep(lease).await;
         let threads = usage::threads_since(&cluster.pids(), &threads)?;
         let (steady_time, steady) = (steady.begun.passed(), steady.percent()?);
@@ -96,8 +96,11 @@ impl Reconnect {
         let leader = cluster.raft_leader().await?;
         let displaced = generators.count(Query::ClientsOf(&cluster.endpoints()[leader].at)).await?;
         let accepted_before = accepted_connections()?;
+        let mut survivors = cluster.pids();
+        survivors.remove(leader);
+        // The clients begin to close their connections before the killed process has exited.
+        let storm = Cpu::begin([generators.pids(), survivors])?;
         cluster.kill(leader)?;
-        let storm = Cpu::begin(generators.pids(), cluster)?;
         let renewals = generators.ask(Query::RenewalsAfter(clock::readings())).await?;
         let (took, storm) = (storm.begun.passed(), storm.percent()?);
         let accepted = accepted_connections()?.saturating_sub(accepted_before);
@@ -180,8 +183,7 @@ struct Cpu {
 }
 
 impl Cpu {
-    fn begin(generators: Vec<u32>, cluster: &Cluster) -> anyhow::Result<Self> {
-        let pids = [generators, cluster.pids()];
+    fn begin(pids: [Vec<u32>; 2]) -> anyhow::Result<Self> {
         Ok(Self { begun: clock::now(), before: Self::used(&pids)?, pids })
     }
 
