@@ -421,10 +421,12 @@ impl Pipeline {
     /// Closes an attempt that has failed, and plans the back-off before the one that replaces it.
     fn fail(&mut self, at: usize, describe: impl FnOnce(&Retry) -> Failure) {
         let Attempt { link, sent_flag, outstanding, .. } = self.attempts.remove(at);
-        // The end of an idle stream is no failure: the next renewal opens another one.
+        // The end of an idle stream is no failure of a renewal: the next one opens another stream.
         let Some((oldest, _)) = outstanding.front() else {
-            // A replica that restarts accepts connections before it can serve them.
-            if describe(&self.retry).reason.as_deref() == Some("SHUTTING_DOWN") {
+            let end = describe(&self.retry);
+            // A replica that restarts accepts connections before it can serve them. After a broken connection, a standby
+            // is cheaper than a new one, which would also hang if the address has vanished.
+            if end.reason.as_deref() == Some("SHUTTING_DOWN") || (end.local && self.transport.endpoints.has_standby()) {
                 self.transport.failed(&link, false);
             }
             return;

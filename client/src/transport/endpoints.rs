@@ -183,6 +183,10 @@ impl Endpoints {
         taken
     }
 
+    pub(crate) fn has_standby(&self) -> bool {
+        self.state().standby.is_some()
+    }
+
     pub(crate) fn withdraw_standby(&self) {
         self.state().standby = None;
     }

@@ -108,9 +108,17 @@ async fn holder_renews_on_its_standby_after_its_replica_is_killed() -> anyhow::R
     let in_use = client.endpoint();
     ensure!(in_use != standby && !before.is_empty(), "{standby}: {before:?}");
 
+    // No renewal is due when the connection breaks, so the client has to notice that by itself.
+    let _seldom_renewed = client.lease("seldom").duration(10 * DURATION).acquire().await?;
+    lease.release().await?;
     cluster.replicas.iter_mut().find(|replica| replica.client.addr() == in_use).context("a replica")?.kill()?;
+    eventually(async || {
+        ensure!(client.endpoint() == standby, "it uses {}", client.endpoint());
+        Ok(())
+    })
+    .await?;
+    let _lease = hold(&client, "held").await?;
     await_standbys(&cluster, 0).await?;
-    renewed(&lease).await?;
     let after = of_client(&standby)?;
     ensure!(client.endpoint() == standby, "it uses {}", client.endpoint());
     ensure!(!after.is_empty() && after.iter().all(|its| before.contains(its)), "{before:?} became {after:?}");
