@@ -21,8 +21,7 @@ impl Cluster {
             let peer_address = member.launch.as_ref().context("it is new")?.delay.front.clone();
             self.members.push(member);
             self.restart(id - 1)?;
-            let request =
-                AddMemberRequest { node_id: id as u64, peer_address, learner_only: true, ..Default::default() };
+            let request = AddMemberRequest { node_id: id as u64, peer_address, learner_only: true };
             let mut voter = ClusterServiceClient::new(connect::channel(&self.members[0].client).await?);
             let begun = clock::now();
             // The cluster rejects a replica that does not listen yet.
