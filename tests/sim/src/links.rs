@@ -37,7 +37,10 @@ pub(crate) enum LinkState {
 
 /// All links of a run, by the names of the caller and the callee.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Links(Arc<Mutex<BTreeMap<[String; 2], (SharedState, CancellationToken)>>>);
+pub(crate) struct Links(Arc<Mutex<BTreeMap<[String; 2], Resettable>>>);
+
+/// The state of a link, and the token that resets its present connections.
+type Resettable = (SharedState, CancellationToken);
 
 type SharedState = Arc<Mutex<LinkState>>;
 
