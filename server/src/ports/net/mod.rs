@@ -136,6 +136,7 @@ pub trait Connector: Send + Sync + fmt::Debug + 'static {
 
     /// Opens a connection that only shows whether the host accepts one. It waits for no name server, tries all known
     /// addresses at once, and fails with `NotFound` if there is none.
+    #[doc(hidden)]
     fn probe(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>> {
         self.connect(addr)
     }
