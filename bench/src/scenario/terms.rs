@@ -25,8 +25,9 @@ const STEADY_TIME: Duration = Duration::from_secs(5);
 const CALM_TIME: Duration = Duration::from_secs(1);
 /// The number of losses whose reasons are printed.
 const MAX_REASONS: u32 = 10;
-/// The lengths of successive resets. The longer ones outlast several checks of the Raft leader's port.
-const RESET_MS: [u64; 5] = [5, 20, 60, 120, 250];
+/// The lengths of successive resets. The longer ones outlast several checks of the Raft leader's port. A connection is
+/// reset only when it carries data, so the first one outlasts a heartbeat interval.
+const RESET_MS: [u64; 5] = [250, 5, 20, 60, 120];
 
 /// A fault of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
