@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Checks that leaders with short leases keep their terms while one of three mTLS replicas fails.
 
-Leases of 1 s must survive kills and rolling restarts, and leases of 2 s also freezes and partitions. The result depends
-on timing, so run it on an idle machine. It needs root, to make namespaces. TENURE_BIN_DIR names the folder of tenured,
-tenure and examples/election-app; the default is target/debug.
+Leases of 2 s must survive every fault, and leases of 1 s all but a freeze or a partition of the Raft leader. The result
+depends on timing, so run it on an idle machine. It needs root, to make namespaces. TENURE_BIN_DIR names the folder of
+tenured, tenure and examples/election-app; the default is target/debug.
 """
 
 from __future__ import annotations
@@ -123,10 +123,12 @@ def faults_of(args: argparse.Namespace, replicas: Replicas) -> Iterator[Fault]:
         ("freeze", args.freezes, 2000, replicas.freeze),
         ("partition", args.partitions, 2000, replicas.partition),
     ]
-    for kind, count, survived_by_ms, inject in kinds:
+    for kind, count, raft_leader_ms, inject in kinds:
         for number, node in zip(range(count), itertools.cycle(NODES)):
-            role, raft_leader = ("a follower", node % len(NODES) + 1) if number % 2 else ("the Raft leader", node)
-            yield Fault(kind, f"of replica {node}, {role}", survived_by_ms, raft_leader, partial(inject, node))
+            if number % 2:
+                yield Fault(kind, f"of replica {node}, a follower", 1000, node % len(NODES) + 1, partial(inject, node))
+            else:
+                yield Fault(kind, f"of replica {node}, the Raft leader", raft_leader_ms, node, partial(inject, node))
     for _, node in zip(range(args.restarts), itertools.cycle(NODES)):
         yield Fault("restart", f"of all replicas, with {node} as the Raft leader", 1000, node, replicas.restart_all)
 
@@ -212,7 +214,7 @@ def main() -> int:
                     title = f"FAILED {leader.app.holder} has lost its term in a {fault.kind} {fault.detail}"
                     print(title, *leader.app.errors.read_text().splitlines()[-ERROR_LINES:], sep="\n    ", flush=True)
     print_table(clients, kinds, losses)
-    print("FAILED" if has_failed else "ok: leases of 1000 ms need not survive a freeze or a partition")
+    print("FAILED" if has_failed else "ok: leases of 1000 ms need not survive a silent Raft leader")
     return int(has_failed)
 
 

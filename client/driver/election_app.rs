@@ -32,7 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let calls = calls.first().map(String::as_str);
     let duration = Duration::from_millis(duration.parse()?);
-    let client = Client::builder().endpoints(endpoints.split(',')).build()?;
+    let client = Client::builder().endpoints(endpoints.split(',')).credentials_from_env()?.build()?;
     let mut election = client.election(name).holder(holder);
     if duration != DEFAULT_DURATION {
         election = election.duration(duration);
