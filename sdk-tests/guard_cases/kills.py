@@ -80,8 +80,11 @@ class Series:
         elif stage == "queued":
             survivor, victim = self._lead(trial, SURVIVOR), self._enqueue(trial, VICTIM)
             time.sleep(rng.uniform(0, MAX_PAUSE))
+            guard = self._guards[VICTIM]
+            start = len(guard.messages())
             victim.kill()
-            self._guards[VICTIM].wait_for_message(f"ended default/{trial.name} of {VICTIM}")
+            request = f"default/{trial.name} of {VICTIM}"
+            until(lambda: _reports_end(guard.messages()[start:], request), f"the guard ends {request}", PATIENCE)
         elif stage == "being granted":
             gate = Rival(trial.replica, trial.name, "gate", {})
             victim, survivor = self._enqueue(trial, VICTIM), self._enqueue(trial, SURVIVOR)
@@ -132,6 +135,12 @@ class Series:
             median, p99 = statistics.median(times), times[math.ceil(0.99 * len(times)) - 1]
             text += f"; {len(times)} takeovers under load: median {median:.0f} ms, p99 {p99:.0f} ms"
         return text
+
+
+def _reports_end(messages: str, request: str) -> bool:
+    """Simultaneous deaths share one message, which names the first three requests and counts the others."""
+    ends = [line for line in messages.splitlines() if line.startswith("a process died: ended ")]
+    return any(request in line or line.endswith(" more") for line in ends)
 
 
 def _wait_for_campaign(app: App) -> None:
