@@ -95,7 +95,7 @@ keeps_released() {
 }
 
 test_chart() {
-    local pod version
+    local pod version tag images
     need_chart_tools
     refused security.existingSecret template --set image.repository=tenure
     refused security.adminSecret template --set "$secure,replicas=5"
@@ -120,6 +120,13 @@ test_chart() {
         --set 'envFrom[0].secretRef.name=s3,tolerations[0].operator=Exists,image.pullSecrets[0].name=registry' \
         --set extraConfig=$'[limits]\nmax_duration = "1h"'
     say "the chart, its objects and its configurations are valid with four sets of values"
+
+    for tag in 7 20270101 202701011200 '"0123"' 1.5 v1-rc.1; do
+        echo "image: {tag: $tag}" >"$scratch/tag.yaml"
+        template --set "$grown" --api-versions batch/v1/Job --values "$scratch/tag.yaml" >"$scratch/tagged"
+        images=$(sed -n 's/^ *image: //p' "$scratch/tagged" | sort -u)
+        [ "$images" = "\"tenure:${tag//\"/}\"" ] || fail "the tag $tag gives these images: $images"
+    done
 
     refused listenAddress template --set "$secure,listenAddress=0.0.0.0:7400"
     refused updateStrategy template --set "$secure,updateStrategy=Never"

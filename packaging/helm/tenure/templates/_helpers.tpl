@@ -32,7 +32,9 @@ tolerations: {{ toJson .Values.tolerations }}
 {{/* Returns the fields that all containers share. */}}
 {{- define "tenure.container" -}}
 {{- $repository := required "image.repository must name the image of Tenure in your registry" .Values.image.repository -}}
-image: "{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+{{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
+{{- /* Helm reads a number in a values file as a float, and would print 20270101 as 2.0270101e+07. */ -}}
+image: "{{ $repository }}:{{ kindIs "string" $tag | ternary $tag (toJson $tag) }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
