@@ -91,13 +91,15 @@ need_command() {
 }
 
 # Sets base_image to a Debian of this machine's release, made by debootstrap from this machine's package mirror. The
-# image stays in the engine between runs, because making it takes a minute or more. An argument names other packages.
+# image stays in the engine between runs, because making it takes a minute or more. Arguments name other packages
+# and another release.
 need_base_image() { alone image make_base_image "$@"; }
 make_base_image() {
-    local packages=${1:-systemd,systemd-sysv,openssh-server,openssh-client,ca-certificates,procps,curl,jq}
+    local usual=systemd,systemd-sysv,openssh-server,openssh-client,ca-certificates,procps,curl,jq,logrotate,needrestart
+    local packages=${1:-$usual}
     local codename mirror
     codename=$(. /etc/os-release && echo "${VERSION_CODENAME:-unknown}")
-    base_image="tenure-test-base:$codename-$(sha256sum <<<"$packages" | cut -c -8)"
+    base_image="tenure-test-base:${2:-$codename}-$(sha256sum <<<"$packages" | cut -c -8)"
     ! docker image inspect "$base_image" >/dev/null 2>&1 || return 0
     say "making $base_image by debootstrap"
     [ "$(id -u)" = 0 ] || skip root "debootstrap needs root"
@@ -109,7 +111,7 @@ make_base_image() {
         sed -nE 's/^URIs: *([^ ]+).*/\1/p' | head -n 1) || true
     [[ $mirror != mirror+file:* ]] || mirror=$(awk '/^http/ { print $1; exit }' "${mirror#*:}")
     [ -n "$mirror" ] || fail "this machine's package mirror is not known"
-    timeout 900 debootstrap --variant=minbase --include="$packages" "$codename" "$scratch/root" "$mirror" \
+    timeout 900 debootstrap --variant=minbase --include="$packages" "${2:-$codename}" "$scratch/root" "$mirror" \
         >"$scratch/debootstrap.log" 2>&1 || {
         tail -n 5 "$scratch/debootstrap.log" >&2
         fail "debootstrap failed"
@@ -122,22 +124,23 @@ make_base_image() {
     rm -rf "$scratch/root"
 }
 
-# Sets debs to a folder with tenure.deb and tenure-new.deb, which has the same programs and a higher version. They are
-# made again only if something that goes into them has changed.
+# Sets debs to a folder with tenure.deb and tenure-new.deb, which has the same programs, a higher version and another
+# sample configuration. They are made again only if something that goes into them has changed.
 need_debs() { alone debs make_debs; }
 make_debs() {
     local inputs
     debs=$target/test-debs
-    inputs=$(find "$TENURE_BIN_DIR"/{tenured,tenure} packaging/{deb,systemd} server/Cargo.toml CHANGELOG.md \
+    inputs=$(find "$TENURE_BIN_DIR"/{tenured,tenure} packaging/{deb,systemd} Cargo.toml CHANGELOG.md \
         -follow -type f -printf '%p %s %T@\n' | sort)
     [ "$inputs" != "$(cat "$debs/inputs" 2>/dev/null)" ] || return 0
     need_command dpkg-shlibdeps dpkg-dev
-    need_command xz xz-utils
     say "making the packages"
     rm -rf "$debs" && mkdir -p "$debs"
     must "the package cannot be made" packaging/deb/build.sh "$TENURE_BIN_DIR" "$debs/tenure.deb" --fast
     dpkg-deb --raw-extract "$debs/tenure.deb" "$scratch/new"
     sed -i 's/^Version: .*/&+new/' "$scratch/new/DEBIAN/control"
+    echo "# The sample has changed." >>"$(find "$scratch/new" -name tenured.toml)"
+    rm "$scratch/new/DEBIAN/md5sums"
     dpkg-deb --root-owner-group -Znone --build "$scratch/new" "$debs/tenure-new.deb" >/dev/null
     echo "$inputs" >"$debs/inputs"
 }
@@ -154,15 +157,16 @@ on() { timeout 300 docker exec "${containers[$1]}" "${@:2}"; }
 
 # Starts a container with systemd and sshd for each host name. systemd needs SYS_ADMIN for the mounts that confine a
 # service, and must write to the container's own control group. A privileged container would also let it change the
-# devices and kernel settings of this machine.
+# devices and kernel settings of this machine. Without SYS_PTRACE, needrestart overlooks the processes of other users.
 start_machines() {
     local host end=$((SECONDS + 180))
     local boot='mount -o remount,bind,rw /sys/fs/cgroup/systemd 2>/dev/null || mount -o remount,bind,rw /sys/fs/cgroup
         mount --make-rshared /
         exec /sbin/init systemd.mask=timers.target systemd.mask=systemd-binfmt.service systemd.mask=getty.target'
     for host; do
-        start_container "$host" --cap-add SYS_ADMIN --security-opt apparmor=unconfined --cgroupns private \
-            --tmpfs /run --tmpfs /run/lock --env container=docker --workdir /root "$base_image" sh -ec "$boot" ||
+        start_container "$host" --cap-add SYS_ADMIN --cap-add SYS_PTRACE --security-opt apparmor=unconfined \
+            --cgroupns private --tmpfs /run --tmpfs /run/lock --env container=docker --workdir /root \
+            "$base_image" sh -ec "$boot" ||
             skip systemd-container "the engine refuses a container for systemd"
     done
     for host; do

@@ -6,6 +6,7 @@
 #   networks The chart's pods make a cluster with IPv6, IPv4 and both, and its check passes only a whole cluster.
 #   lintian  lintian finds no error and no warning in the package.
 #   systemd  The package is installed, run, upgraded and purged in a container with systemd.
+#   conffile An upgrade from a package that has the configuration as a conffile keeps the edited file.
 #   guard    The packaged unit of `tenure guard` hands over the lease of a service that is killed.
 #   pods     The configurations and command lines of the chart make a cluster of containers. No kubelet is involved.
 #
@@ -35,6 +36,8 @@ test_lintian() {
     need_command lintian
     need_debs
     must "lintian objects to the package" lintian --allow-root --fail-on error,warning "$debs/tenure.deb"
+    [[ $(dpkg-deb --ctrl-tarfile "$debs/tenure.deb" | tar -t) != *conffiles* ]] ||
+        fail "the package has a conffile, at which an upgrade can stop"
     say "lintian finds no error and no warning"
 }
 
@@ -223,6 +226,8 @@ test_systemd() {
 
     apt_get install ./tenure.deb
     is ActiveState inactive && is UnitFileState disabled || fail "installing has started or enabled the replica"
+    must "the configuration is not the sample" on machine cmp "$config" /usr/share/tenure/tenured.toml
+    must "installing has enabled logrotate" on machine sh -c '! grep -r tenure /etc/logrotate.d'
     must "systemd cannot load the unit" on machine systemd-analyze verify --man=no tenured.service
     [ ! -s "$scratch/last" ] || fail "systemd warns of the unit: $(cat "$scratch/last")"
     say "installing started nothing"
@@ -281,6 +286,7 @@ test_systemd() {
     within 60 "the lease is gone" on machine tenure get lease kept
     say "an upgrade kept the configuration, the process and the data"
 
+    on machine cp /usr/share/tenure/logrotate /etc/logrotate.d/tenure-audit
     apt_get remove tenure
     ! on machine pgrep -x tenured || fail "the replica outlives its package"
     must "removing has deleted files of the replica" on machine ls "$config" /var/lib/tenure/data/identity.json
@@ -291,6 +297,38 @@ test_systemd() {
     left=$(on machine sh -c 'find /etc /usr /var -name "*tenure*"; grep tenure /etc/passwd /etc/group; true')
     [ -z "$left" ] || fail "the purge has left: $left"
     say "a purge left the backups, and without backups it left nothing"
+    remove_containers
+}
+
+test_conffile() {
+    local config=/etc/tenure/tenured.toml old=$scratch/old package
+    need_docker
+    need_base_image
+    need_debs
+    # This package has the layout of 0.1.5.
+    dpkg-deb --raw-extract "$debs/tenure.deb" "$old"
+    mv "$old/usr/share/tenure/tenured.toml" "$old$config"
+    rm -r "$old"/{usr/share/tenure,etc/needrestart,DEBIAN/md5sums}
+    echo "$config" >"$old/DEBIAN/conffiles"
+    sed -i 's/^Version: .*/Version: 0.1.5/' "$old/DEBIAN/control"
+    dpkg-deb --root-owner-group -Znone --build "$old" "$scratch/tenure-old.deb" >/dev/null
+    start_machines machine
+    give_debs machine
+    docker exec -i "${containers[machine]}" sh -c 'cat >tenure-old.deb' <"$scratch/tenure-old.deb"
+
+    apt_get install ./tenure-old.deb
+    on machine sh -ec "echo '# edited' >>$config; chgrp tenure $config; chmod 640 $config; cp $config edited"
+    for package in tenure-new tenure-old tenure tenure-new; do
+        apt_get install --allow-downgrades "./$package.deb"
+        must "$package.deb has changed the configuration" on machine cmp "$config" edited
+        [ "$(on machine stat -c '%G %a' "$config")" = "tenure 640" ] || fail "$package.deb has changed the file's mode"
+    done
+    apt_get remove tenure
+    apt_get install ./tenure.deb
+    must "reinstalling has changed the configuration" on machine cmp "$config" edited
+    apt_get purge tenure
+    must "the purge has left the configuration" on machine test ! -e /etc/tenure
+    say "upgrades, a downgrade and a reinstallation kept the edited file without a question, and a purge removed it"
     remove_containers
 }
 
@@ -326,12 +364,17 @@ test_guard() {
     must "tenure why fails" on machine tenure why main
     grep -q "its process died" "$scratch/last" || fail "the guard has not ended the lease: $(cat "$scratch/last")"
     say "the guard's unit handed over the lease of a killed service"
+    [[ $(on machine systemctl show --property After tenure-guard@app) == *network-online.target* ]] ||
+        fail "the guard can outlive the network"
+    on machine systemctl stop tenure-guard@app
+    ! on machine systemctl is-failed --quiet tenure-guard@app || fail "stopping the guard fails its unit"
+    on machine systemctl start tenure-guard@app
     apt_get remove tenure
     ! on machine systemctl is-active --quiet tenure-guard@app || fail "the guard outlives its package"
     remove_containers
 }
 
-[ "$#" -gt 0 ] || set -- unit chart networks lintian systemd guard pods
+[ "$#" -gt 0 ] || set -- unit chart networks lintian systemd conffile guard pods
 need_programs
 if [ "$#" = 1 ]; then
     part=$1
