@@ -1,5 +1,6 @@
 # Three replicas with TLS, on the same ports of this machine as those of `tenured dev`:
 #
+#   docker compose build certificates
 #   docker compose up --wait
 #   docker compose cp certificates:/authority/tenure-credentials .
 #   . tenure-credentials/env
@@ -18,6 +19,7 @@ x-image: &image
     options: {max-size: 10m, max-file: "3"}
 
 # `docker compose build SERVICE` does nothing for a service without this. The builds are equal, so they compile once.
+# With the containerd image store, builds that create the same tag at once can fail, so build one service first.
 x-build: &build
   context: .
   args:

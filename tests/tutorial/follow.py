@@ -95,7 +95,7 @@ def check(shell, command, shown, shown_names, printed_names):
 
 
 def builds(command):
-    return command.startswith(("cargo build", "docker compose up"))
+    return command.startswith(("cargo build", "docker compose build", "docker compose up"))
 
 
 def follow(page, kind, shell):
