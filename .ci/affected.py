@@ -118,6 +118,8 @@ EXAMPLES = {
     "docs/postgresql.md": "postgresql patroni",
     "docs/kubernetes-cluster.md": "test kubernetes",
     "docs/guard.md": "test install",
+    "docs/locks-and-cron.md docs/security.md": "install",
+    "docs/operations/install.md docs/operations/certificates.md docs/operations/upgrade.md": "runbook install",
     "docs/operations/helm.md": "runbook chart",
     "docs/operations/*": "runbook",
     "sdk/python/*": "sdk-python old-tests",

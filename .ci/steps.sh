@@ -61,7 +61,7 @@ old-cli     | wait    | python3 git faketime ps          | the tests of cron, sh
 old-runners | wait    | python3 git                      | real runners and workers of the releases work beside those of this build
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the ignored tests that take long or need a tool or a privilege
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
-install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
+install     | wait    | strip                            | the unit, the Debian package, the chart and the maintenance of a cluster, in Docker
 simulation  | compute |                                  | whole clusters in simulated time: 10 seeds of each mode, from the commit
 safety-bugs | compute |                                  | the mistakes on purpose that break G1 to G6 are found
 campaign    | compute |                                  | 10 more seeds of each mode, and fixed ones that reach every situation
@@ -74,7 +74,7 @@ timed       | alone   | venv ip nft javac node           | the process tests who
 readme      | last    | python3 ip                       | the first command of the README, built as users build it
 release     | last    | python3 ip                       | the same command with --release
 crates      | last    | ip                               | the packaged crates install without our lock file, and grant a lease
-image       | last    |                                  | the Dockerfile compiles, and its programs work"
+image       | last    |                                  | the Dockerfile compiles, its programs work, and Compose builds with the containerd image store"
 
 # The steps of a run without arguments. The others are the long steps. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
@@ -327,7 +327,11 @@ step_chaos() { built chaos; }
 step_operations() { built operations --skip stored_data::; }
 step_stored_data() { built operations stored_data::; }
 step_runbook() { timeout 1500 bash tests/docker/runbook-test.sh; }
-step_install() { timeout 1500 bash tests/docker/packages-test.sh; }
+
+step_install() {
+    timeout 1500 bash tests/docker/packages-test.sh
+    timeout 1200 bash tests/docker/maintenance-test.sh
+}
 
 need_grpcurl() { from_conda_forge grpcurl=1.9.3; }
 
@@ -369,7 +373,14 @@ step_tutorial() {
     timeout 1500 tests/tutorial/test.sh
 }
 
-step_image() { timeout 5000 bash tests/docker/image-test.sh; }
+
+step_image() {
+    timeout 5000 bash tests/docker/image-test.sh
+    from_conda_forge docker-compose=2.40.1
+    from_conda_forge docker-buildx=0.34.1
+    timeout 1500 bash tests/docker/compose-containerd-test.sh
+}
+
 step_readme() { sdk-tests/own-network.sh tests/first_command.py; }
 step_release() { sdk-tests/own-network.sh tests/first_command.py --release; }
 
