@@ -1,14 +1,11 @@
 //! The client port: its services, and every limit of its connections.
 //!
-//! tonic passes `None` to hyper for limits that have defaults in hyper, so each is set here. Nothing that one
-//! connection sends may disturb another.
+//! Nothing that one connection sends may disturb another.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
 use http_body_util::{BodyStream, StreamBody};
-use hyper::server::conn::http2;
-use hyper_util::rt::TokioTimer;
 use tenure_gateway::Grpc;
 use tenure_proto::v1::{
     self, access_service_server::AccessServiceServer, cluster_service_server::ClusterServiceServer,
@@ -28,7 +25,7 @@ use crate::{
     api::access::{Access, AccessLayer},
     ports::{
         admission::{
-            self, BodyRule, Budget, Busy, CallsLayer, HTTP2_PREFACE_BYTES, NewCalls, Port, Rules, StandbyPaths,
+            self, BodyRule, Budget, Busy, CallsLayer, HTTP2_PREFACE_BYTES, Http2Settings, Port, Rules, StandbyPaths,
         },
         net::Incoming,
     },
@@ -42,7 +39,7 @@ const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// The greatest number of concurrent calls on one connection. HTTP/2 announces it: a client with more of them waits, or
 /// opens another connection.
 const MAX_STREAMS: u32 = 1_024;
-/// The greatest number of calls that a client has cancelled and the server has not looked at yet. With hyper's default
+/// The greatest number of calls that a client has cancelled and the server has not looked at yet. With h2's default
 /// of 20, a client that gives up on all its calls at once would lose its connection.
 const MAX_CANCELLED_STREAMS: usize = 1_024;
 /// The greatest number of calls that were reset because the client broke the protocol in them.
@@ -50,6 +47,11 @@ const MAX_BROKEN_STREAMS: usize = 1_024;
 const MAX_HEADER_BYTES: u32 = 16 << 10;
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
+/// The bytes of one response that wait for the socket.
+const MAX_SEND_BUFFER: usize = 400 << 10;
+/// The memory that h2 may spend on small DATA frames that no call has taken yet, at about 256 bytes each. A connection
+/// reads at most 19,000 messages until each of its calls has had a turn.
+const SMALL_FRAME_BUDGET: usize = 8 << 20;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time in which the first bytes of HTTP/2 must arrive, so that a silent connection does not keep a descriptor for
@@ -173,19 +175,18 @@ fn end_reflection(request: http::Request<Body>, stopping: &CancellationToken) ->
 }
 
 /// Returns the HTTP/2 settings of one connection.
-fn http2(calls: NewCalls) -> http2::Builder<NewCalls> {
-    let mut http2 = http2::Builder::new(calls);
-    http2
-        .timer(TokioTimer::new())
+fn http2() -> Http2Settings {
+    let mut limits = h2::server::Builder::new();
+    limits
         .max_concurrent_streams(MAX_STREAMS)
         .max_pending_accept_reset_streams(MAX_CANCELLED_STREAMS)
-        .max_local_error_reset_streams(MAX_BROKEN_STREAMS)
+        .max_local_error_reset_streams(Some(MAX_BROKEN_STREAMS))
         .max_header_list_size(MAX_HEADER_BYTES)
-        .keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-        .initial_stream_window_size(STREAM_WINDOW)
+        .max_send_buffer_size(MAX_SEND_BUFFER)
+        .data_frame_budget(SMALL_FRAME_BUDGET)
+        .initial_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
-    http2
+    Http2Settings { limits, keepalive_interval: KEEPALIVE_INTERVAL, keepalive_timeout: KEEPALIVE_TIMEOUT }
 }
 
 /// Serves clients until `shutdown`, then waits for the calls under way, for a few seconds at most. Cancel
@@ -204,7 +205,7 @@ pub(crate) async fn serve_clients(
         move |request| end_reflection(old_sdks::mark(request, &address), &shutting_down)
     });
     let work = service.pages.drop_unused(&service.parts.applied_state, &*service.parts.disk);
-    let served = admission::serve(port.guard(incoming), http2, services, max_age, shutting_down.clone());
+    let served = admission::serve(port.guard(incoming), http2(), services, max_age, shutting_down.clone());
     let deadline = async {
         shutdown.await;
         shutting_down.cancel();

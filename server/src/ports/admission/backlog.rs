@@ -8,9 +8,8 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-/// The backlog above which a connection is closed. It has room for the greatest number of open calls, and for twice as
-/// many that were cancelled.
-const MAX_OF_CONNECTION: usize = 3 * 1_024;
+/// The backlog above which a connection starts its calls before it reads more. The client then waits in TCP.
+const MAX_OF_CONNECTION: usize = 256;
 /// The backlog of a source address above which its connections start their calls before they read more.
 const MAX_OF_SOURCE: usize = 16 * 1_024;
 
@@ -38,11 +37,8 @@ impl Backlog {
 
     /// Tells whether the connection may read. One without a backlog always may, so its renewals go on.
     pub(super) fn may_read(&self) -> bool {
-        self.own.load(Ordering::Relaxed) == 0 || self.of_source.load(Ordering::Relaxed) <= MAX_OF_SOURCE
-    }
-
-    pub(super) fn must_close(&self) -> bool {
-        self.own.load(Ordering::Relaxed) > MAX_OF_CONNECTION
+        let own = self.own.load(Ordering::Relaxed);
+        own == 0 || own <= MAX_OF_CONNECTION && self.of_source.load(Ordering::Relaxed) <= MAX_OF_SOURCE
     }
 }
 
@@ -60,12 +56,14 @@ mod tests {
     fn full_source_stops_only_the_connections_with_a_backlog() {
         let source = Arc::default();
         let [flooding, modest] = [(); 2].map(|()| Backlog::new(Arc::clone(&source)));
-        flooding.add(2 * 1_024);
-        assert!(flooding.may_read() && !flooding.must_close(), "all calls were cancelled once, and sent again");
+        flooding.add(MAX_OF_CONNECTION);
+        assert!(flooding.may_read());
+        flooding.add(1);
+        assert!(!flooding.may_read());
         flooding.add(MAX_OF_SOURCE);
-        assert!(flooding.must_close() && modest.may_read());
+        assert!(modest.may_read());
         modest.add(2);
-        assert!(!modest.may_read() && !modest.must_close());
+        assert!(!modest.may_read());
         modest.remove_one();
         drop(flooding);
         assert_eq!(source.load(Ordering::Relaxed), 1);

@@ -19,20 +19,27 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::{
     FutureExt as _, StreamExt as _,
     future::BoxFuture,
     stream::{FuturesUnordered, Stream},
 };
 use http::{HeaderValue, Request, Response, header::CONNECTION};
-use hyper::server::conn::http2;
 use hyper_util::{rt::TokioIo, server::conn::auto, service::TowerToHyperService};
 use parking_lot::Mutex;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{body::Body, transport::server::Connected as _};
 use tower::{Service, ServiceExt as _};
 
-use super::{Admitted, Caller, backlog::Backlog, standby::WithStandbys, time_share::TimeShare, wakeup::Wakeup};
+use super::{
+    Admitted, Caller,
+    backlog::Backlog,
+    http2::{self, Http2Settings},
+    standby::WithStandbys,
+    time_share::TimeShare,
+    wakeup::Wakeup,
+};
 use crate::base::clock::Clock;
 
 /// The greatest amount of work of one connection in its turn.
@@ -104,7 +111,7 @@ impl TurnBudget {
     }
 }
 
-/// The executor to which hyper gives the calls of one connection. The task of the connection takes them from here.
+/// The executor to which a connection gives its calls. The task of the connection takes them from here.
 #[derive(Clone, Default)]
 pub(crate) struct NewCalls(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
 
@@ -156,7 +163,7 @@ fn poll_ready_calls(calls: &mut FuturesUnordered<BudgetedCall>, budget: &TurnBud
     }
 }
 
-/// Serves one connection and the calls on it as one future. Returns `None` if its backlog has grown too long.
+/// Serves one connection and the calls on it as one future.
 ///
 /// While the budget lasts, a message reaches its call in the turn in which it is read. If that took another turn, the
 /// oldest renewal of a backlog would wait until all others are read, and its client would add a hedged request.
@@ -166,7 +173,7 @@ async fn serve_connection<C>(
     budget: Arc<TurnBudget>,
     allowance: impl Fn() -> Work,
     shutting_down: CancellationToken,
-) -> Option<C::Output>
+) -> C::Output
 where
     C: Future + GracefulShutdown,
 {
@@ -195,14 +202,11 @@ where
             if let Some(mut cx) = connection_wakeup.take()
                 && let Poll::Ready(ended) = budget.spend(|| connection.as_mut().poll(&mut cx))
             {
-                return Poll::Ready(Some(ended));
+                return Poll::Ready(ended);
             }
             let new = std::mem::take(&mut *calls.0.lock());
             if !new.is_empty() {
                 budget.backlog.add(new.len());
-                if budget.backlog.must_close() {
-                    return Poll::Ready(None);
-                }
                 let budgeted = |call| BudgetedCall { call, budget: Arc::clone(&budget), is_started: false };
                 under_way.extend(new.into_iter().map(budgeted));
                 calls_wakeup.wake();
@@ -219,19 +223,8 @@ where
 }
 
 /// A connection that can be told to accept no more calls.
-trait GracefulShutdown {
+pub(super) trait GracefulShutdown {
     fn graceful_shutdown(self: Pin<&mut Self>);
-}
-
-impl<S> GracefulShutdown for http2::Connection<TokioIo<Admitted>, S, NewCalls>
-where
-    S: hyper::service::HttpService<hyper::body::Incoming, ResBody = Body>,
-    S::Error: Into<Box<dyn Error + Send + Sync>>,
-    NewCalls: hyper::rt::bounds::Http2ServerConnExec<S::Future, Body>,
-{
-    fn graceful_shutdown(self: Pin<&mut Self>) {
-        Self::graceful_shutdown(self);
-    }
 }
 
 impl<S> GracefulShutdown for auto::Connection<'static, TokioIo<Admitted>, S, NewCalls>
@@ -259,10 +252,10 @@ async fn until_old<T>(serving: impl Future<Output = T>, max_age: Option<Duration
 }
 
 /// Serves HTTP/2 on connections as they come, until `shutting_down`, and then until every call on them has its answer.
-/// `http2` returns the limits of a connection. A connection accepts no more calls after `max_age`, if that is given.
+/// A connection accepts no more calls after `max_age`, if that is given.
 pub(crate) async fn serve<S>(
     incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
-    http2: impl Fn(NewCalls) -> http2::Builder<NewCalls>,
+    settings: Http2Settings,
     service: S,
     max_age: Option<Duration>,
     shutting_down: CancellationToken,
@@ -271,8 +264,8 @@ pub(crate) async fn serve<S>(
     S::Future: Send + 'static,
 {
     let connect = |connection: Admitted, calls, ending| {
-        let service = TowerToHyperService::new(for_connection(&service, connection.connect_info(), ending));
-        http2(calls).serve_connection(TokioIo::new(connection), service)
+        let service = for_connection(&service, connection.connect_info(), ending);
+        http2::Connection::new(connection, &settings, service, calls)
     };
     serve_connections(incoming, connect, None, max_age, shutting_down).await;
 }
@@ -299,16 +292,13 @@ pub(crate) async fn serve_both_versions<S>(
 
 /// Returns the service for one connection, whose requests say who their caller is. After a call that has dismissed the
 /// connection, it sends `Connection: close`, and cancels `ending` for a GOAWAY.
-fn for_connection<S>(
+fn for_connection<S, B>(
     service: &S,
     caller: Caller,
     ending: CancellationToken,
-) -> impl Service<Request<hyper::body::Incoming>, Response = S::Response, Error = S::Error, Future: Send>
-+ Clone
-+ Send
-+ 'static
-+ use<S>
+) -> impl Service<Request<B>, Response = S::Response, Error = S::Error, Future: Send> + Clone + Send + 'static + use<S, B>
 where
+    B: http_body::Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
     S: Service<Request<Body>, Response = Response<Body>, Error: Send, Future: Send> + Clone + Send + 'static,
 {
     // The service is cloned for each call, and a clone of a token takes a lock.
@@ -316,13 +306,13 @@ where
     let service = WithStandbys(service.clone()).map_response(move |mut response: Response<Body>| {
         let (caller, ending) = &*closing;
         if caller.is_dismissed() {
-            // hyper removes this header from a response of HTTP/2.
+            // This header is removed from a response of HTTP/2.
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             ending.cancel();
         }
         response
     });
-    service.map_request(move |request: Request<hyper::body::Incoming>| {
+    service.map_request(move |request: Request<B>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(caller.clone());
         request
@@ -366,10 +356,8 @@ async fn serve_connections<C, E>(
         connections.spawn(async move {
             let allowance = || caller.connections_of_source().map_or(MIN_OF_CONNECTION, Work::per_connection);
             let serving = serve_connection(connection, calls, budget, allowance, ending.clone());
-            match until_old(serving, max_age, &ending).await {
-                Some(Ok(())) => {}
-                Some(Err(error)) => tracing::debug!(%error, "a connection ended with an error"),
-                None => tracing::debug!("closed a connection that had cancelled too many calls"),
+            if let Err(error) = until_old(serving, max_age, &ending).await {
+                tracing::debug!(%error, "a connection ended with an error");
             }
         });
         if accepted_so_far.is_multiple_of(MAX_NEW_CONNECTIONS) {

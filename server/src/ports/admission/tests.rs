@@ -239,7 +239,8 @@ async fn other_tasks_have_a_turn_after_every_32_new_connections() {
     let (_clients, backlog): (Vec<_>, Vec<_>) = (0..CROWD).map(|_| tokio::io::duplex(64)).unzip();
     let incoming: Incoming = Box::pin(futures::stream::iter(backlog).map(|end| Ok(Conn::new(end, "a:1"))));
     let service = tower::service_fn(|_| std::future::pending());
-    let http2 = hyper::server::conn::http2::Builder::new;
+    let http2 =
+        Http2Settings { limits: h2::server::Builder::new(), keepalive_interval: TIMEOUT, keepalive_timeout: TIMEOUT };
     let shutting_down = tokio_util::sync::CancellationToken::new();
     let mut serving = std::pin::pin!(serve(port.guard(incoming), http2, service, None, shutting_down));
 
@@ -264,4 +265,28 @@ async fn at_most_200_connections_are_dismissed_in_a_second() {
         callers.iter().for_each(Caller::dismiss);
         assert_eq!(callers.iter().filter(|caller| caller.is_dismissed()).count(), dismissed);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_client_that_answers_no_ping_is_disconnected() {
+    let port = Port::new(Rules { idle: None, ..rules(2, 2) });
+    let [(live, live_end), (mut silent, silent_end)] = [(); 2].map(|()| tokio::io::duplex(4_096));
+    let ends = futures::stream::iter([live_end, silent_end]).map(|end| Ok(Conn::new(end, "a:1")));
+    let service = tower::service_fn(|_| std::future::pending());
+    let http2 = Http2Settings {
+        limits: h2::server::Builder::new(),
+        keepalive_interval: 3 * TIMEOUT,
+        keepalive_timeout: TIMEOUT,
+    };
+    tokio::spawn(serve(port.guard(Box::pin(ends)), http2, service, None, tokio_util::sync::CancellationToken::new()));
+    let (_requests, connection) = h2::client::handshake(live).await.expect("a connection");
+    let live = tokio::spawn(connection);
+    silent.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.expect("it is open");
+
+    tokio::time::sleep(4 * TIMEOUT - Duration::from_secs(1)).await;
+    assert_eq!(port.open(), 2);
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(port.open(), 1);
+    tokio::time::sleep(100 * TIMEOUT).await;
+    assert!(port.open() == 1 && !live.is_finished());
 }

@@ -1,6 +1,7 @@
 //! Clusters of real `tenured` processes, driven through their ports.
 
 mod any_replica;
+mod back_pressure;
 mod bad_input;
 mod durability;
 mod failover;
