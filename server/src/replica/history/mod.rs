@@ -66,10 +66,13 @@ struct ApplyProgress {
     through: AtomicU64,
     /// A hold that ended up to this revision was dropped.
     dropped: AtomicU64,
+    /// The number of databases that were set aside as damaged.
+    resets: AtomicU64,
 }
 
-/// A read of the database, which runs on the history's thread. It gets an error if the database is not open.
-type Query = Box<dyn FnOnce(anyhow::Result<Reader<'_>>) + Send>;
+/// A read of the database, which runs on the history's thread. It gets an error if the database is not open, and
+/// returns the damage that it has found.
+type Query = Box<dyn FnOnce(anyhow::Result<Reader<'_>>) -> Option<anyhow::Error> + Send>;
 
 enum Message {
     /// The holds that one entry ended, and its late reports.
@@ -111,6 +114,11 @@ impl History {
         Ok(Self { shared: Arc::new(shared) })
     }
 
+    /// Returns the number of databases that this process has set aside as damaged.
+    pub(crate) fn resets(&self) -> u64 {
+        self.shared.progress.resets.load(Ordering::Relaxed)
+    }
+
     /// Runs a read that may examine many holds. Only a few of them wait in the queue, so that recording keeps up.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
@@ -132,9 +140,14 @@ impl History {
         let (answer, answered) = oneshot::channel();
         let mut query = Message::Query(Box::new(move |reader| {
             // The caller may have gone away.
-            if !answer.is_closed() {
-                let _ = answer.send(reader.and_then(|mut reader| store::catch_panic(|| read(&mut reader))));
+            if answer.is_closed() {
+                return None;
             }
+            let result = reader.and_then(|mut reader| store::catch_panic(|| read(&mut reader)));
+            let damage = result.as_ref().err().filter(|error| store::is_corruption(error));
+            let damage = damage.map(|error| anyhow!("{error:#}"));
+            let _ = answer.send(result);
+            damage
         }));
         loop {
             match self.shared.queue.try_send(query) {
@@ -221,21 +234,6 @@ impl OnApplied for History {
 
     fn replaced(&self, table: &LeaseTable) {
         self.send(Message::Jumped(table.revision()), table.revision());
-    }
-}
-
-/// Opens the database. A damaged one is set aside and replaced by an empty one.
-///
-/// # Errors
-/// Fails if the disk does not let it be opened. The database may then be undamaged, so it stays.
-fn open_or_replace(dir: &Path) -> anyhow::Result<Store> {
-    match Store::open(dir) {
-        Err(error) if !store::is_disk_error(&error) => {
-            let aside = set_aside(dir)?;
-            tracing::warn!(error = format!("{error:#}"), aside = %aside.display(), "the history is damaged: it was set aside and a new one begun; no lease is affected");
-            Store::open(dir).context("cannot create a new history")
-        }
-        opened => opened,
     }
 }
 

@@ -5,7 +5,8 @@
 //! applied, and a block of many holds costs little more than one of a single hold. A query wakes it.
 //!
 //! When the disk refuses a write, the recorder closes sled, which accepts nothing after an error, and tries to open it
-//! again from time to time. Holds that end meanwhile may be missing.
+//! again from time to time. Holds that end meanwhile may be missing. When a read or a write finds damage, the recorder
+//! sets the database aside and begins a new one, because sled would fail at that page for ever.
 
 use std::{
     collections::VecDeque,
@@ -23,8 +24,8 @@ use anyhow::{Context as _, anyhow};
 use tenure_lease::LeaseKey;
 
 use super::{
-    ApplyProgress, Message, QUEUE_MESSAGES, Reader, RecordedHold, open_or_replace,
-    store::{KEPT_HOLDS, Marks, Store, catch_panic},
+    ApplyProgress, Message, QUEUE_MESSAGES, Reader, RecordedHold, set_aside,
+    store::{KEPT_HOLDS, Marks, Store, catch_panic, is_damage, is_disk_error},
 };
 use crate::{replica::endings::Ended, storage::wire::remarks::Report};
 
@@ -48,18 +49,27 @@ pub(super) struct Recorder {
     progress: Arc<ApplyProgress>,
     /// True once the present failure of the disk has been logged.
     failure_logged: bool,
+    /// The damage of the database in `dir`, until that is set aside.
+    damage: Option<String>,
 }
 
 impl Recorder {
     pub(super) fn open(dir: PathBuf, messages: Receiver<Message>, progress: Arc<ApplyProgress>) -> Self {
-        let mut recorder =
-            Self { dir, store: None, backlog: VecDeque::new(), messages, progress, failure_logged: false };
+        let mut recorder = Self {
+            dir,
+            store: None,
+            backlog: VecDeque::new(),
+            messages,
+            progress,
+            failure_logged: false,
+            damage: None,
+        };
         recorder.try_to_open();
         recorder
     }
 
     fn try_to_open(&mut self) {
-        match catch_panic(|| open_or_replace(&self.dir)) {
+        match catch_panic(|| self.open_or_replace()) {
             Ok(store) => {
                 self.store = Some(store);
                 if std::mem::take(&mut self.failure_logged) {
@@ -70,6 +80,38 @@ impl Recorder {
         }
     }
 
+    /// Opens the database. A damaged one is set aside and replaced by an empty one.
+    ///
+    /// # Errors
+    /// Fails if the disk does not let it be opened. The database may then be undamaged, so it stays.
+    fn open_or_replace(&mut self) -> anyhow::Result<Store> {
+        if self.damage.is_none() {
+            match Store::open(&self.dir) {
+                Err(error) if !is_disk_error(&error) => self.damage = Some(format!("{error:#}")),
+                opened => return opened,
+            }
+        }
+        let aside = set_aside(&self.dir)?;
+        self.progress.resets.fetch_add(1, Ordering::Relaxed);
+        // At a start, the first table tells where the new history begins.
+        let complete_since = Some(self.progress.dropped.load(Ordering::Acquire)).filter(|revision| *revision > 0);
+        tracing::warn!(
+            error = self.damage.take(),
+            aside = %aside.display(),
+            complete_since,
+            "the history is damaged: it was set aside and a new one begun; no lease is affected"
+        );
+        Store::open(&self.dir).context("cannot create a new history")
+    }
+
+    /// Replaces the open database, with the loss of everything in it.
+    fn replace_damaged(&mut self, damage: &anyhow::Error) {
+        self.note_gap(self.marks().through.max(self.marks().complete_since));
+        self.damage = Some(format!("{damage:#}"));
+        self.close_store();
+        self.try_to_open();
+    }
+
     fn fail(&mut self, error: &anyhow::Error) {
         if !std::mem::replace(&mut self.failure_logged, true) {
             let error = format!("{error:#}");
@@ -78,6 +120,10 @@ impl Recorder {
                 "cannot write the history: holds that end now may be missing from it. The replica tries again; no lease is affected"
             );
         }
+        self.close_store();
+    }
+
+    fn close_store(&mut self) {
         // After an error sled accepts nothing any more. It may well panic when it is dropped.
         let _ = catch_panic(|| {
             self.store = None;
@@ -121,7 +167,7 @@ impl Recorder {
             match self.messages.try_recv() {
                 Ok(Message::Close) | Err(TryRecvError::Disconnected) => return false,
                 Err(TryRecvError::Empty) => return true,
-                Ok(Message::Query(query)) => query(Err(anyhow!("the history cannot be opened"))),
+                Ok(Message::Query(query)) => drop(query(Err(anyhow!("the history cannot be opened")))),
                 Ok(message) if self.backlog.len() < QUEUE_MESSAGES => self.backlog.push_back(message),
                 Ok(Message::Ended(endings)) => {
                     self.note_gap(endings.ended.last().map_or(0, |last| last.event.revision))
@@ -182,7 +228,9 @@ impl Recorder {
         self.record(&ended, marks);
         self.add_reports(late_reports);
         for query in queries {
-            query(self.reader());
+            if let Some(damage) = query(self.reader()) {
+                self.replace_damaged(&damage);
+            }
         }
         open
     }
@@ -198,10 +246,26 @@ impl Recorder {
     }
 
     fn record(&mut self, ended: &[Ended], marks: Marks) {
+        let mut recorded = self.write_blocks(ended, marks);
+        if let Some(damage) = recorded.as_ref().err().filter(|error| is_damage(error)) {
+            self.replace_damaged(damage);
+            // The holds that met the damage are the first ones of the new database.
+            let complete_since = marks.complete_since.max(self.progress.dropped.load(Ordering::Acquire));
+            recorded = self.write_blocks(ended, Marks { complete_since, holds: 0, ..marks });
+        }
+        if let Err(error) = recorded {
+            // This is not retried: the lost holds count as a gap, and no lease depends on them. sled may also have lost
+            // records that it had accepted before.
+            self.note_gap(marks.through.max(marks.complete_since));
+            self.fail(&error);
+        }
+    }
+
+    fn write_blocks(&mut self, ended: &[Ended], marks: Marks) -> anyhow::Result<()> {
         // A replay of the log repeats holds that are recorded already.
         let known = self.marks().through;
         let ended: Vec<_> = ended.iter().filter(|ended| ended.event.revision > known).collect();
-        let recorded = if ended.is_empty() {
+        if ended.is_empty() {
             if marks == self.marks() { Ok(()) } else { self.write(&[], marks) }
         } else {
             let last = ended.len().div_ceil(MAX_BLOCK_HOLDS) - 1;
@@ -210,12 +274,6 @@ impl Recorder {
                     if at == last { marks.through } else { block.last().map_or(known, |last| last.event.revision) };
                 self.write(block, Marks { complete_since: marks.complete_since, through, holds: self.marks().holds })
             })
-        };
-        if let Err(error) = recorded {
-            // This is not retried: the lost holds count as a gap, and no lease depends on them. sled may also have lost
-            // records that it had accepted before.
-            self.note_gap(marks.through.max(marks.complete_since));
-            self.fail(&error);
         }
     }
 
@@ -234,6 +292,9 @@ impl Recorder {
         if let Some(store) = self.store.as_ref().filter(|_| !reports.is_empty())
             && let Err(error) = catch_panic(|| store.add_reports(reports))
         {
+            if is_damage(&error) {
+                return self.replace_damaged(&error);
+            }
             // sled may also have lost records that it had accepted before.
             self.note_gap(self.marks().through);
             self.fail(&error);

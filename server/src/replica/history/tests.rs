@@ -58,8 +58,12 @@ impl Fixture {
 
     /// Acquires and releases the lease as `holder`. Returns the token.
     fn hold(&mut self, holder: &str) -> u64 {
+        self.hold_of(&key(), holder)
+    }
+
+    fn hold_of(&mut self, key: &LeaseKey, holder: &str) -> u64 {
         let acquire = Acquire {
-            key: key(),
+            key: key.clone(),
             holder: holder.into(),
             duration_ms: 60_000,
             request_id: format!("{holder}-{}", self.index).into(),
@@ -74,7 +78,7 @@ impl Fixture {
         let Outcome::Granted { lease, .. } = self.apply(Command::Acquire(Box::new(acquire))) else {
             panic!("the lease is free")
         };
-        self.apply(Command::Release(Box::new(Release { key: key(), by: ReleaseBy::Token(lease.token) })));
+        self.apply(Command::Release(Box::new(Release { key: key.clone(), by: ReleaseBy::Token(lease.token) })));
         lease.token
     }
 
@@ -201,4 +205,57 @@ async fn closed_history_answers_with_an_error() {
     fixture.history.close();
     fixture.history.close();
     assert!(fixture.history.read(all(key(), 1)).await.is_err());
+}
+
+/// Changes one byte of an index key in a page that sled does not read when it opens. Returns the lease of that key.
+fn damage_an_old_page(data_dir: &Path) -> LeaseKey {
+    let dir = data_dir.join("history");
+    let lease = |n: u64| LeaseKey::trusted("default", format!("{n:04}-{}-{n}z", "x".repeat(230)));
+    let mut store = Store::open(&dir).unwrap();
+    for block in 0..30 {
+        let holds = (block * 100..(block + 1) * 100).map(|n| (lease(n), store::tests::hold(n)));
+        store.record(holds, store.marks).unwrap();
+    }
+    store.flush().unwrap();
+    drop(store);
+    // This writes the snapshot of the page table, after which sled skips the old segments.
+    drop(Store::open(&dir).unwrap());
+    let whole = fs::read(dir.join("db")).unwrap();
+    for n in (50..3_000).step_by(37) {
+        let (mut bytes, end_of_key) = (whole.clone(), format!("-{n}z\0"));
+        let copies = whole.windows(end_of_key.len()).enumerate().filter(|(_, it)| *it == end_of_key.as_bytes());
+        copies.for_each(|(at, _)| bytes[at] = b'+');
+        fs::write(dir.join("db"), bytes).unwrap();
+        if inspect(data_dir).is_err_and(|error| format!("{error:#}").contains("a page is damaged")) {
+            return lease(n);
+        }
+    }
+    panic!("the check has found none of the damaged pages");
+}
+
+#[tokio::test]
+async fn damage_that_a_write_or_a_read_finds_costs_the_old_records_once() {
+    for is_read_first in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let damaged = damage_an_old_page(dir.path());
+        let mut fixture = Fixture::start(dir.path());
+        // The revisions must follow those of the records.
+        while fixture.applied_state.table.read().revision() < 3_200 {
+            fixture.hold("before");
+        }
+        assert_eq!((fixture.holders(1).await, fixture.history.resets()), (vec!["before".to_owned()], 0));
+        let before = fixture.applied_state.table.read().revision();
+        if is_read_first {
+            assert!(fixture.history.read(all(damaged.clone(), 10)).await.is_err());
+        }
+        let token = fixture.hold_of(&damaged, "after");
+        fixture.hold("after");
+        let known = fixture.history.read(all(damaged, 10)).await.unwrap();
+        assert_eq!(Vec::from_iter(known.holds.iter().map(|hold| hold.token)), [token]);
+        assert_eq!((known.complete_since, fixture.history.resets()), (before, 1));
+        assert_eq!(fixture.holders(10).await, ["after"]);
+        fixture.history.close();
+        assert_eq!(inspect(dir.path()).unwrap(), format!("2 holds, complete since change {before}"));
+        assert!(dir.path().join("history.damaged-1").exists());
+    }
 }

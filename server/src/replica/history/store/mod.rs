@@ -41,6 +41,7 @@ const MAX_REPORTS_PER_BATCH: usize = 128;
 const CACHE_BYTES: u64 = 8 << 20;
 const FLUSH_INTERVAL_MS: u64 = 500;
 const MARKS: &[u8] = b"m";
+const PANICKED: &str = "sled panicked";
 
 pub(super) struct Store {
     db: sled::Db,
@@ -150,7 +151,7 @@ pub(super) fn catch_panic<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow
             .map(String::as_str)
             .or_else(|| panic.downcast_ref::<&str>().copied())
             .unwrap_or_default();
-        Err(anyhow!("sled panicked: {why}"))
+        Err(anyhow!("{PANICKED}: {why}"))
     })
 }
 
@@ -159,6 +160,16 @@ pub(super) fn catch_panic<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow
 pub(super) fn is_disk_error(error: &anyhow::Error) -> bool {
     let text = format!("{error:#}");
     text.contains("(os error ") || text.contains("Os { code: ")
+}
+
+/// Tells whether an error shows that stored bytes have changed. A record of a newer format does not.
+pub(super) fn is_corruption(error: &anyhow::Error) -> bool {
+    !is_disk_error(error) && error.chain().any(|cause| cause.is::<sled::Error>() || cause.is::<prost::DecodeError>())
+}
+
+/// Tells whether a write has failed because of damage, which sled also reports by panicking.
+pub(super) fn is_damage(error: &anyhow::Error) -> bool {
+    is_corruption(error) || !is_disk_error(error) && format!("{error:#}").contains(PANICKED)
 }
 
 impl Store {
@@ -265,8 +276,11 @@ impl Store {
         Ok(())
     }
 
-    /// Reads every record. Returns the number of holds, and the revision since which they are complete.
+    /// Reads every page. Returns the number of holds, and the revision since which they are complete.
     pub(super) fn verify(&self) -> anyhow::Result<(u64, u64)> {
+        for key in self.db.iter().keys() {
+            key.context("a page is damaged")?;
+        }
         let mut holds = 0;
         for value in self.db.scan_prefix(b"b").values() {
             for record in Block::decode(versioned(&value?)?).context("a block of holds")?.holds {
@@ -400,4 +414,4 @@ fn revision_of(key: &[u8]) -> u64 {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

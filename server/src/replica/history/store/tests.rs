@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn hold(n: u64) -> RecordedHold {
+pub(in crate::replica::history) fn hold(n: u64) -> RecordedHold {
     let hold = Hold {
         holder: "h".into(),
         principal: n.is_multiple_of(2).then(|| "user:a".into()),
@@ -159,4 +159,35 @@ fn only_the_first_late_report_of_a_hold_s_own_user_is_kept() {
         Vec::from_iter(holds.into_iter().map(|hold| hold.ending.unwrap().report.map(|report| report.message)))
     };
     assert_eq!((messages("a"), messages("b")), (vec![Some("first".into()), None], vec![None]));
+}
+
+/// The source of the figures in docs/limits.md. `TENURE_TEST_BLOCK` sets the number of holds that end together.
+#[test]
+#[ignore = "it is a measurement that takes minutes and gigabytes"]
+fn size_at_the_limit() {
+    let block: u64 = std::env::var("TENURE_TEST_BLOCK").map_or(1, |text| text.parse().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = Store::open(dir.path()).unwrap();
+    // A tenth more than the limit, so that pruning has run for a while.
+    for first in (0..KEPT_HOLDS / 10 * 11).step_by(block as usize) {
+        let holds = (first..first + block).map(|n| {
+            let mut recorded = hold(1_800_000_000_000 + n);
+            recorded.hold.holder = format!("worker-7d9f8b6c5d-{:05}", n % 1_000).into();
+            recorded.hold.principal = Some("user:payments".into());
+            recorded.ending = Some(v1::Ending {
+                cause: v1::ending::Cause::Released.into(),
+                last_renew_time: Some(timestamp_to_wire(recorded.hold.acquire_time)),
+                duration: Some(prost_types::Duration { seconds: 15, nanos: 0 }),
+                ..Default::default()
+            });
+            (key(&format!("orders-lock-{:05}", n * 7_919 % 10_000)), recorded)
+        });
+        store.record(holds, store.marks).unwrap();
+        store.prune(KEPT_HOLDS).unwrap();
+    }
+    store.flush().unwrap();
+    assert!((KEPT_HOLDS..=KEPT_HOLDS + block).contains(&store.marks.holds));
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let memory: Vec<_> = status.lines().filter(|line| line.starts_with("VmRSS") || line.starts_with("VmHWM")).collect();
+    println!("disk: {} MB, memory: {memory:?}", store.db.size_on_disk().unwrap() / 1_000_000);
 }
