@@ -3,6 +3,8 @@
 pub mod duration;
 pub mod escape;
 pub mod file;
+#[doc(hidden)]
+pub mod journal;
 pub mod look_alike;
 pub mod print;
 pub mod shell;

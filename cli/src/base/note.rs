@@ -5,6 +5,8 @@
 
 use std::io::{Write as _, stderr};
 
+use tenure_text::journal::{Priority, with_priority};
+
 use super::text::shown;
 
 /// Prints a line to stderr. Errors are ignored.
@@ -15,5 +17,10 @@ pub(crate) fn note(text: &str) {
 /// Prints a line to stderr, and further ones indented below it.
 pub(crate) fn note_with(text: &str, details: &[String]) {
     let details: String = details.iter().map(|detail| format!("  {}\n", shown(detail))).collect();
-    let _ = stderr().write_all(format!("{}\n{details}", shown(text)).as_bytes());
+    let priority = match text.split_once(": ") {
+        Some(("error", _)) => Priority::Error,
+        Some(("warning" | "still trying", _)) => Priority::Warning,
+        _ => Priority::Info,
+    };
+    let _ = stderr().write_all(with_priority(priority, &format!("{}\n{details}", shown(text))).as_bytes());
 }

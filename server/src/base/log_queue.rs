@@ -11,6 +11,7 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex};
+use tenure_text::journal::{Priority, with_priority};
 
 /// The greatest number of bytes that wait for the reader.
 const MAX_WAITING_BYTES: usize = 1 << 20;
@@ -54,9 +55,9 @@ impl io::Write for QueuedStderr {
     }
 }
 
-/// Adds a text, which may be empty, and waits until everything is written, for a second at most.
+/// Adds the text of an error, which may be empty, and waits until everything is written, for a second at most.
 pub fn finish_with(text: &str) {
-    let _ = QueuedStderr.write_all(text.as_bytes());
+    let _ = QueuedStderr.write_all(with_priority(Priority::Error, text).as_bytes());
     CHANGED.wait_while_for(&mut QUEUE.lock(), |queue| queue.bytes > 0, FLUSH_TIMEOUT);
 }
 

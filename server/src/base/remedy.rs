@@ -28,7 +28,8 @@ fn remedy(code: i32) -> Option<&'static str> {
         }
         Errno::NOSPC | Errno::DQUOT => "Free some space there, for bytes (`df -h`) and for files (`df -i`)",
         Errno::ROFS => {
-            "Make that file system writable (if nobody made it read-only, the kernel did so after an error, which `dmesg` shows)"
+            "Make that file system writable (a systemd unit needs the path in ReadWritePaths=; otherwise the kernel may \
+             have made it read-only after an error, which `dmesg` shows)"
         }
         Errno::ACCESS | Errno::PERM => "Let the user that runs tenured read and write everything there",
         Errno::IO => "Find out what is wrong with the disk (`dmesg`) and repair it",

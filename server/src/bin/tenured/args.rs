@@ -12,11 +12,11 @@ use clap::{Parser, Subcommand};
 use tenure_server::{
     config::LogFormat,
     log_level::{self, LogLevel},
-    log_queue::{self, QueuedStderr},
+    log_queue,
 };
 use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _};
 
-use super::log_lines::{EscapedFields, EscapedJson};
+use super::log_lines::{ByLevel, EscapedFields, EscapedJson};
 
 /// Run the Tenure server, a lease service replicated with Raft.
 ///
@@ -344,11 +344,11 @@ impl Logging {
         let filtered = tracing_subscriber::registry().with(filter);
         match self.log.unwrap_or(format) {
             LogFormat::Text => {
-                let lines = fmt::layer().fmt_fields(EscapedFields).with_writer(|| QueuedStderr);
+                let lines = fmt::layer().fmt_fields(EscapedFields).with_writer(ByLevel(std::convert::identity));
                 filtered.with(lines.with_ansi(io::stderr().is_terminal()).with_target(false)).init();
             }
             LogFormat::Json => {
-                let lines = fmt::layer().with_writer(|| EscapedJson(QueuedStderr));
+                let lines = fmt::layer().with_writer(ByLevel(EscapedJson));
                 filtered.with(lines.json().flatten_event(true).with_span_list(false)).init();
             }
         }

@@ -4,11 +4,16 @@
 
 use std::{fmt, io};
 
-use tenure_text::escape::{in_json, shown};
+use tenure_server::log_queue::QueuedStderr;
+use tenure_text::{
+    escape::{in_json, shown},
+    journal::{Priority, with_priority},
+};
+use tracing::{Level, Metadata};
 use tracing_subscriber::{
     field::RecordFields,
     fmt::{
-        FormatFields,
+        FormatFields, MakeWriter,
         format::{DefaultFields, Writer},
     },
 };
@@ -34,6 +39,40 @@ impl<W: io::Write> io::Write for EscapedJson<W> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.0.flush()
+    }
+}
+
+/// Standard error, with the journal's priority for the level of each event.
+#[derive(Clone, Copy)]
+pub(crate) struct Stderr(Priority);
+
+impl io::Write for Stderr {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        QueuedStderr.write_all(with_priority(self.0, &String::from_utf8_lossy(line)).as_bytes()).map(|()| line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Makes the writer of an event from the [`Stderr`] for its level.
+pub(crate) struct ByLevel<W>(pub(crate) fn(Stderr) -> W);
+
+impl<W: io::Write> MakeWriter<'_> for ByLevel<W> {
+    type Writer = W;
+
+    fn make_writer(&self) -> W {
+        self.0(Stderr(Priority::Info))
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> W {
+        self.0(Stderr(match *event.level() {
+            Level::ERROR => Priority::Error,
+            Level::WARN => Priority::Warning,
+            Level::INFO => Priority::Info,
+            _ => Priority::Debug,
+        }))
     }
 }
 

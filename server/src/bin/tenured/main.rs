@@ -13,6 +13,7 @@ mod probe;
 mod restore;
 mod secrets;
 mod serve;
+mod unit;
 
 use std::process::ExitCode;
 

@@ -17,7 +17,7 @@ use tokio::{
     sync::{Notify, watch},
 };
 
-use super::{args::Serve, file_modes};
+use super::{args::Serve, file_modes, unit};
 
 /// The time after a signal at which the process ends, whatever it still waits for. The unit for systemd allows 15 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(14);
@@ -52,6 +52,7 @@ pub(crate) fn check_config(file: &Path) -> anyhow::Result<()> {
     let warnings = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(std::io::stderr);
     warnings.without_time().with_target(false).with_ansi(false).init();
     runtime()?.block_on(tenure_server::check_files(&settings))?;
+    unit::warn_of_protected_paths(file, config);
     tenure_text::outln!("{} is valid: node {}, data in {}", file.display(), config.node_id, config.data_dir.display());
     Ok(())
 }
