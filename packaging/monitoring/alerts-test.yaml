@@ -276,6 +276,14 @@ tests:
         exp_samples: [{ labels: '{alertname="TenurePoliciesDiffer",job="tenure-faulty"}', value: 1 }]
   - interval: 1m
     input_series:
+      - { series: 'tenure_file_rejected_info{job="tenure-faulty",file="ca.crl",reason="unreadable"}', values: 1x40 }
+      - { series: 'tenure_file_rejected_info{job="tenure-sound",file="ca.crl",reason="invalid"}', values: 1 stale }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureFileRejected",job="tenure-faulty"}', value: 1 }]
+  - interval: 1m
+    input_series:
       - { series: 'tenure_audit_lost_total{job="tenure-faulty"}', values: 0+1x40 }
       - { series: 'tenure_audit_lost_total{job="tenure-sound"}', values: 0x40 }
     promql_expr_test:

@@ -199,6 +199,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The revocation list is outdated. Give the replica the new one.
+      - alert: TenureFileRejected
+        expr: tenure_file_rejected_info > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            The replica rejected {{ $labels.file }} ({{ $labels.reason }}), and uses the previous one. Fix the file before
+            a restart. `tenure cluster health` has the details.
       - alert: TenureIssuerKeysNotFetched
         expr: tenure_key_sets_failing > 0
         for: 10m
@@ -216,7 +224,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: Lines of the audit are lost. Give it a faster disk.
+          summary: Lines of the audit are lost. Check that its path is writable, and its disk fast enough.
   # These alerts are for those who own jobs and shards. Only ready replicas count, because every job looks overdue to
   # one that is cut off. The second line of each is for trouble beyond the 100 leases that have series of their own.
   # Prometheus renames the label `namespace` to `exported_namespace` if the target has one too, as in Kubernetes.

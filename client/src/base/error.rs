@@ -242,6 +242,11 @@ impl Failure {
             let answer = if status.message().is_empty() { String::new() } else { format!(" ({})", status.message()) };
             failure.message = format!("this port does not serve the call{answer}: {PORT_ADVICE}");
         }
+        if failure.reason.is_none() && status.message().contains("HTTP status code 431") {
+            // The HTTP/2 layer of a replica rejects such a request before it can give a reason.
+            failure.code = Code::ResourceExhausted;
+            failure.message = "the request's headers exceed 16 KiB: use a shorter token, with fewer groups".to_owned();
+        }
         failure.cause = match status.source() {
             Some(_) => Cause::of_connection(&failure.message)
                 .or((failure.code == Code::Unknown).then_some(Cause::BrokenConnection)),

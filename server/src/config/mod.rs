@@ -51,6 +51,8 @@ pub struct Settings {
 /// The settings that only a file can give. Programs build a [`Config`] by all of its fields, so it cannot have new ones.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Additions {
+    /// The file that the settings were read from.
+    pub(crate) file: Option<PathBuf>,
     /// The address to bind for the failover port. `None`: the replica has no such port.
     pub(crate) failover: Option<String>,
     /// `None`: nobody may speak for others.

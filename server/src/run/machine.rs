@@ -148,6 +148,7 @@ impl Sockets {
             settings.additions.clone();
         sockets.extras =
             Extras { front_proxy, stays_learner, immediate_renewals, rejects_standbys, connections, ..sockets.extras };
+        sockets.extras.config_file.clone_from(&settings.additions.file);
         sockets.extras.console_urls =
             crate::config::published_urls(&std::env::var("TENURE_CONSOLE_URLS").unwrap_or_default());
         Ok(sockets)

@@ -4,4 +4,5 @@ pub(crate) mod backup_file;
 pub mod disk;
 pub(crate) mod identity;
 pub(crate) mod log;
+pub(crate) mod reload;
 pub(crate) mod wire;

@@ -3,9 +3,6 @@
 //! A thread of its own writes the file, so that a slow disk delays nobody. The lines that wait for it are bounded.
 
 use std::{
-    fs::{File, OpenOptions},
-    io::{self, Write as _},
-    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -18,6 +15,7 @@ use std::{
 use anyhow::Context as _;
 use serde::Serialize;
 
+use super::audit_file::AuditFile;
 use crate::{
     base::{clock::Clock, log_throttle::LogThrottle},
     config::{AuditLevel, AuditOnFull, AuditSettings},
@@ -25,12 +23,8 @@ use crate::{
 
 /// The greatest number of lines that wait for the disk.
 const MAX_WAITING: usize = 16_384;
-/// The size at which a file is renamed to FILE.1, and the older ones to FILE.2 and so on.
-const MAX_FILE_BYTES: u64 = 128 << 20;
-/// The number of renamed files that are kept.
-const KEPT_FILES: u32 = 9;
-/// The time between two attempts to write while that fails.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The time without a record after which the file is checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that the end of a replica waits for the last lines.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -178,82 +172,33 @@ impl Audit {
 
 /// Writes lines until every sender is gone. The thread must not end at an error, which may pass.
 fn write(mut file: AuditFile, lines: &Receiver<Message>, progress: &Progress) {
-    // While writing fails, an empty line tries again, so that calls are not refused for longer than the failure lasts.
     loop {
-        let is_failing = progress.is_failing.load(Ordering::Relaxed);
-        let message = match lines.recv_timeout(if is_failing { RETRY_INTERVAL } else { Duration::MAX }) {
-            Ok(message) => message,
-            Err(RecvTimeoutError::Timeout) => {
-                progress.is_failing.store(file.retry().is_err(), Ordering::Relaxed);
-                continue;
-            }
-            Err(RecvTimeoutError::Disconnected) => return,
-        };
-        match message {
-            Message::Line(line) => {
+        let result = match lines.recv_timeout(CHECK_INTERVAL) {
+            Ok(Message::Line(line)) => {
                 let written = file.append(&line);
                 progress.waiting.fetch_sub(1, Ordering::Relaxed);
-                if let Err(error) = &written {
-                    progress.lost.fetch_add(1, Ordering::Relaxed);
-                    if !is_failing {
-                        tracing::error!(file = %file.path.display(), %error, "cannot write the audit: lines are lost");
-                    }
-                }
-                progress.is_failing.store(written.is_err(), Ordering::Relaxed);
+                progress.lost.fetch_add(u64::from(written.is_err()), Ordering::Relaxed);
+                written
             }
-            Message::Flush(done) => drop(done.send(())),
-        }
-    }
-}
-
-struct AuditFile {
-    path: PathBuf,
-    file: File,
-    bytes: u64,
-}
-
-impl AuditFile {
-    fn open(path: &Path) -> io::Result<Self> {
-        let file = OpenOptions::new().create(true).append(true).open(path)?;
-        let bytes = file.metadata()?.len();
-        Ok(Self { path: path.to_owned(), file, bytes })
-    }
-
-    /// Tries whether the file can be written again. It begins a new line, because the last one may be incomplete.
-    fn retry(&mut self) -> io::Result<()> {
-        self.file.write_all(b"\n")
-    }
-
-    fn append(&mut self, line: &str) -> io::Result<()> {
-        if self.bytes > MAX_FILE_BYTES {
-            self.rotate()?;
-        }
-        let line = format!("{line}\n");
-        self.file.write_all(line.as_bytes())?;
-        self.bytes += line.len() as u64;
-        Ok(())
-    }
-
-    fn rotate(&mut self) -> io::Result<()> {
-        let numbered = |n: u32| {
-            let mut name = self.path.clone().into_os_string();
-            name.push(format!(".{n}"));
-            PathBuf::from(name)
+            Ok(Message::Flush(done)) => {
+                let _ = done.send(());
+                continue;
+            }
+            // This finds a failure before a change needs the file, and ends the rejections when the failure has passed.
+            Err(RecvTimeoutError::Timeout) => file.prepare(),
+            Err(RecvTimeoutError::Disconnected) => return,
         };
-        for n in (1..KEPT_FILES).rev() {
-            match std::fs::rename(numbered(n), numbered(n + 1)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
+        let was_failing = progress.is_failing.swap(result.is_err(), Ordering::Relaxed);
+        if let Some(error) = result.err().filter(|_| !was_failing) {
+            tracing::error!(file = %file.path().display(), %error, "cannot write the audit: lines are lost");
         }
-        std::fs::rename(&self.path, numbered(1))?;
-        *self = Self::open(&self.path)?;
-        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
+
     use super::*;
     use crate::base::clock::SystemClock;
 
@@ -272,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_json_and_large_files_are_renamed() {
+    fn lines_are_json() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("audit.json");
         let settings =
@@ -285,13 +230,27 @@ mod tests {
         let line: serde_json::Value = serde_json::from_str(&text).expect("JSON");
         assert_eq!((&line["principal"], &line["node"], &line["token"]), (&"user:a\"b".into(), &2.into(), &7.into()));
         assert!(line["time"].as_str().is_some_and(|time| time.ends_with('Z')) && text.ends_with("}\n"), "{text}");
+    }
 
-        let mut file = AuditFile::open(&path).expect("a file");
-        for _ in 0..KEPT_FILES + 3 {
-            file.bytes = MAX_FILE_BYTES + 1;
-            file.append("x").expect("written");
-        }
-        let names = std::fs::read_dir(dir.path()).expect("a directory").count();
-        assert_eq!(names, KEPT_FILES as usize + 1);
+    #[test]
+    fn path_that_cannot_be_opened_rejects_changes_and_counts_records_until_it_can() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let (logs, moved) = (dir.path().join("logs"), dir.path().join("moved"));
+        std::fs::create_dir(&logs).expect("a directory");
+        let settings =
+            AuditSettings { file: logs.join("audit.json"), level: AuditLevel::Changes, on_full: AuditOnFull::Refuse };
+        let audit = Audit::open(&settings, 2, SystemClock::shared()).expect("a file");
+        let becomes = |refusing| {
+            (0..3_000).any(|_| {
+                thread::park_timeout(Duration::from_millis(10));
+                audit.must_refuse() == refusing
+            })
+        };
+        std::fs::rename(&logs, moved).expect("renamed");
+        assert!(becomes(true) && audit.lost() == 0, "it is noticed without a record");
+        audit.record(&Record::default());
+        audit.flush();
+        std::fs::create_dir(&logs).expect("a directory");
+        assert!(becomes(false) && audit.lost() == 1);
     }
 }

@@ -7,6 +7,8 @@
 //! The policy, the tokens and the keys of issuers come from files that can be replaced while the replica runs.
 
 mod audit;
+mod audit_file;
+mod files;
 mod front_proxy;
 mod jwt;
 mod key_sets;
@@ -20,19 +22,21 @@ mod tokens;
 mod usage;
 mod verb;
 
-use std::{io, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
-use anyhow::Context as _;
-use tokio::sync::{Notify, watch};
-use tokio_util::sync::CancellationToken;
+use parking_lot::Mutex;
+use tokio::sync::watch;
 use tonic::Status;
 
 use self::{
     audit::Audit,
-    jwt::{Issuers, Refusal},
+    files::{Files, Loaded},
+    jwt::Refusal,
     key_sets::{KeySets, Network},
-    policy::Policy,
-    tokens::Tokens,
     usage::Callers,
 };
 pub(crate) use self::{
@@ -42,11 +46,12 @@ pub(crate) use self::{
 pub use self::{permissions::explain_policy, tokens::PREFIX as TOKEN_PREFIX};
 use crate::{
     base::{clock::Clock, log_throttle::LogThrottle},
-    config::{ClientSecurity, JwtIssuer, KeySetSource, TlsMode},
-    ports::{
-        admission::Caller, certificate_owner::CertificateOwner, net::SharedConnector, reasons, tls::RELOAD_INTERVAL,
+    config::{ClientSecurity, TlsMode},
+    ports::{admission::Caller, certificate_owner::CertificateOwner, net::SharedConnector, reasons},
+    storage::{
+        disk::{SharedDisk, run_blocking},
+        reload::Reloader,
     },
-    storage::disk::{SharedDisk, run_blocking},
 };
 
 /// The time for which a stream goes on after its token has expired, so that the client can begin another one first.
@@ -64,89 +69,12 @@ struct Shared {
     clock: Arc<dyn Clock>,
     audit: Option<Audit>,
     current: watch::Sender<Arc<Loaded>>,
+    /// The lock of whoever replaces a part of `current`.
+    changing: Mutex<()>,
     callers: Callers,
     key_sets: KeySets,
     network: Network,
     refusals: LogThrottle,
-}
-
-/// The contents of the files, with what they mean.
-#[derive(Debug)]
-struct Loaded {
-    files: Files,
-    policy: Policy,
-    tokens: Tokens,
-    issuers: Issuers,
-}
-
-/// The result of a look at the files.
-enum NewFiles {
-    None,
-    /// They differ from those in force, and from what the look before has found.
-    Changing(Files),
-    Loaded(Arc<Loaded>),
-}
-
-/// The contents of the files.
-#[derive(Clone, PartialEq, Eq)]
-struct Files {
-    policy: Option<String>,
-    /// `None`: no tokens file is configured, or it has not existed since the replica started.
-    tokens: Option<String>,
-    /// The key sets of the issuers. `None`: it has not been fetched yet.
-    key_sets: Vec<Option<Arc<str>>>,
-}
-
-// Files may have secrets by mistake.
-impl std::fmt::Debug for Files {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Files").finish_non_exhaustive()
-    }
-}
-
-impl Files {
-    /// Reads all files. Where certificates admit clients, the tokens file may be missing until it has been read once.
-    /// That admits nobody, whereas a missing policy would allow everything.
-    fn read(settings: &ClientSecurity, fetched: &KeySets, previous: Option<&Self>) -> anyhow::Result<Self> {
-        let may_lack_tokens = settings.tls.is_some() && previous.is_none_or(|files| files.tokens.is_none());
-        let read =
-            |path: &PathBuf| tenure_text::file::read(path).with_context(|| format!("cannot read {}", path.display()));
-        let key_set = |(place, issuer): (usize, &JwtIssuer)| match &issuer.jwks {
-            KeySetSource::File(path) => key_sets::read_file(path).map(Some),
-            KeySetSource::Url(_) => Ok(fetched.text(place)),
-        };
-        Ok(Self {
-            policy: settings.policy.as_ref().map(read).transpose()?,
-            tokens: match settings.tokens.as_ref().map(read) {
-                Some(Err(error)) if may_lack_tokens && is_not_found(&error) => None,
-                tokens => tokens.transpose()?,
-            },
-            key_sets: settings.jwt.iter().enumerate().map(key_set).collect::<Result<_, _>>()?,
-        })
-    }
-
-    /// Returns the same files with the key sets that were fetched last.
-    fn with_fetched(&self, fetched: &KeySets) -> Self {
-        let key_sets = self.key_sets.iter().enumerate().map(|(place, before)| fetched.text(place).or(before.clone()));
-        Self { key_sets: key_sets.collect(), ..self.clone() }
-    }
-
-    fn load(self, settings: &ClientSecurity) -> anyhow::Result<Loaded> {
-        let policy = match (&settings.policy, &self.policy) {
-            (Some(path), Some(text)) => Policy::parse(text, path)?,
-            _ => Policy::everything(),
-        };
-        let tokens = match (&settings.tokens, &self.tokens) {
-            (Some(path), Some(text)) => Tokens::parse(text, path)?,
-            _ => Tokens::default(),
-        };
-        let issuers = Issuers::new(settings.jwt.iter().zip(self.key_sets.iter().map(Option::as_deref)))?;
-        Ok(Loaded { files: self, policy, tokens, issuers })
-    }
-}
-
-fn is_not_found(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 /// A caller, as the replica has authenticated it.
@@ -198,32 +126,43 @@ impl Principal {
 }
 
 impl Access {
-    /// Reads the files that the settings name.
+    /// Reads the files that the settings name. Keys that are fetched from issuers are kept in `data_dir`.
     ///
     /// # Errors
     /// Returns what is wrong with a file, or why the audit cannot be written.
     pub(crate) async fn load(
         settings: ClientSecurity,
         node_id: u64,
+        data_dir: Option<&Path>,
         clock: Arc<dyn Clock>,
         disk: &SharedDisk,
         connector: SharedConnector,
     ) -> anyhow::Result<Self> {
-        let (of_files, key_sets) = (settings.clone(), KeySets::new(&settings.jwt));
-        let nothing_fetched = KeySets::new(&[]);
-        let loading = run_blocking(&**disk, move || Files::read(&of_files, &nothing_fetched, None)?.load(&of_files));
-        let loaded = loading.await??;
+        let (of_files, data_dir, now) = (settings.clone(), data_dir.map(Path::to_owned), clock.wall_unix_ms() / 1_000);
+        let loading = run_blocking(&**disk, move || {
+            let key_sets = KeySets::new(&of_files.jwt, data_dir.as_deref(), now);
+            anyhow::Ok((Files::read(&of_files, false)?.with_fetched(&key_sets).load(&of_files)?, key_sets))
+        });
+        let (loaded, key_sets) = loading.await??;
         let audit = match (settings.audit.clone(), Arc::clone(&clock)) {
             (Some(audit), clock) => Some(run_blocking(&**disk, move || Audit::open(&audit, node_id, clock)).await??),
             (None, _) => None,
         };
         if settings.policy.is_none() {
             tracing::info!("there is no security.client.policy: whoever is authenticated may do everything");
+            for issuer in settings.jwt.iter().filter(|issuer| jwt::is_shared_issuer(&issuer.issuer)) {
+                tracing::warn!(
+                    issuer = issuer.issuer,
+                    "every customer of this issuer can get a token, and may do everything here: set \
+                     security.client.policy"
+                );
+            }
         }
+        loaded.issuers.warn_of_useless_key_sets();
         let (current, _) = watch::channel(Arc::new(loaded));
-        let (callers, refusals) = (Callers::default(), LogThrottle::default());
+        let (callers, refusals, changing) = Default::default();
         let network = Network { connector, clock: Arc::clone(&clock), disk: Arc::clone(disk) };
-        Ok(Self(Arc::new(Shared { settings, clock, audit, current, key_sets, network, callers, refusals })))
+        Ok(Self(Arc::new(Shared { settings, clock, audit, current, changing, key_sets, network, callers, refusals })))
     }
 
     /// Returns the path of the tokens file while the replica waits for it to appear.
@@ -246,10 +185,21 @@ impl Access {
         Ok(())
     }
 
-    /// Looks at the files every few seconds until `closing`, and takes new ones when two looks have found the same. When
-    /// `reload` is notified, it takes them at once. Files that cannot be used are logged once, and change nothing. The
-    /// keys of issuers that have a URL are fetched meanwhile.
-    pub(crate) async fn follow_files(&self, disk: SharedDisk, reload: Arc<Notify>, closing: CancellationToken) {
+    /// Checks that a replica with these settings would start, and admit the callers that `present` admits. Blocking.
+    ///
+    /// # Errors
+    /// Returns the first obstacle.
+    pub(crate) fn check_restart(settings: &ClientSecurity, present: Option<&Self>) -> anyhow::Result<()> {
+        let has_tokens = present.is_some_and(|access| access.loaded().files.tokens.is_some());
+        Files::read(settings, has_tokens)?.load(settings)?;
+        if let Some(audit) = &settings.audit {
+            audit_file::check_writable(&audit.file)?;
+        }
+        present.map_or(Ok(()), |access| access.0.key_sets.check_restart(&settings.jwt, access.now()))
+    }
+
+    /// Keeps the files and the keys of issuers up to date, and records renewals in the audit. It never returns.
+    pub(crate) async fn follow_files(self, reloader: Reloader) {
         if let Some(path) = self.missing_tokens_file() {
             tracing::warn!(
                 file = %path.display(),
@@ -257,59 +207,30 @@ impl Access {
                  correct security.client.tokens"
             );
         }
-        let fetching = closing.run_until_cancelled(self.0.key_sets.follow(&self.0.network));
-        tokio::join!(fetching, self.take_new_files(disk, reload, closing.clone()));
+        let fetching = self.0.key_sets.follow(&self.0.network);
+        tokio::join!(
+            fetching,
+            self.apply_fetched_keys(),
+            reloader.follow(self.clone()),
+            self.keep_recording_renewals()
+        );
     }
 
-    async fn take_new_files(&self, disk: SharedDisk, reload: Arc<Notify>, closing: CancellationToken) {
-        let (mut refused, mut seen) = (None, None);
-        let mut recording = tokio::time::interval(RENEWALS_INTERVAL);
+    async fn apply_fetched_keys(&self) {
         loop {
-            let (asked, only_fetched) = tokio::select! {
-                _ = recording.tick() => {
-                    self.record_renewals();
-                    continue;
-                }
-                () = closing.cancelled() => return,
-                () = reload.notified() => (true, false),
-                () = self.0.key_sets.changed.notified() => (true, true),
-                () = tokio::time::sleep(RELOAD_INTERVAL) => (false, false),
-            };
-            let (access, present, before) = (Arc::clone(&self.0), self.loaded(), seen.take());
-            // Large policies take some time to read, so that happens beside the calls.
-            let read = run_blocking(&*disk, move || {
-                let files = if only_fetched {
-                    present.files.with_fetched(&access.key_sets)
-                } else {
-                    Files::read(&access.settings, &access.key_sets, Some(&present.files))
-                        .map_err(|error| format!("{error:#}"))?
-                };
-                if files == present.files {
-                    return Ok(NewFiles::None);
-                }
-                // The half of a file that is being written may be a policy, too.
-                if !asked && before.as_ref() != Some(&files) {
-                    return Ok(NewFiles::Changing(files));
-                }
-                files
-                    .load(&access.settings)
-                    .map(|loaded| NewFiles::Loaded(Arc::new(loaded)))
-                    .map_err(|error| format!("{error:#}"))
-            });
-            match read.await {
-                Ok(Ok(NewFiles::Loaded(loaded))) => {
-                    tracing::info!(policy = loaded.policy.digest, "took new files for the access of clients");
-                    self.0.current.send_replace(loaded);
-                    refused = None;
-                }
-                Ok(Ok(NewFiles::Changing(files))) => seen = Some(files),
-                Ok(Ok(NewFiles::None)) => refused = None,
-                Ok(Err(error)) if refused.as_ref() != Some(&error) => {
-                    tracing::error!(error, "a new file cannot be used: going on with the old ones");
-                    refused = Some(error);
-                }
-                Ok(Err(_)) | Err(_) => {}
+            self.0.key_sets.changed.notified().await;
+            let access = self.clone();
+            let apply = move || access.change_files(|files| files.with_fetched(&access.0.key_sets));
+            if let Ok(Err(error)) = run_blocking(&*self.0.network.disk, apply).await {
+                tracing::error!(%error, "cannot use the keys that were fetched");
             }
+        }
+    }
+
+    async fn keep_recording_renewals(&self) {
+        loop {
+            tokio::time::sleep(RENEWALS_INTERVAL).await;
+            self.record_renewals();
         }
     }
 

@@ -94,6 +94,7 @@ fn health(id: u64, reported: Option<&MemberProgress>, survey: &Survey, change: O
         supported_version: answer.supported,
         needed_version: answer.needed,
         would_bootstrap: answer.would_bootstrap,
+        restart_problem: answer.files.restart_problem,
         ..health
     }
 }
@@ -143,12 +144,16 @@ impl ClusterService for Cluster {
         };
         let asking = self.0.parts.members.clone();
         let survey = match request.get_ref().include_health {
-            true => self.0.surveys.get(async move { tokio::join!(asking.survey(), asking.progress(true)) }).await,
+            true => {
+                self.0.surveys.get(async move { tokio::join!(asking.survey_with_files(), asking.progress(true)) }).await
+            }
             false => None,
         };
         let (members, progress_known) = self.members(survey.as_ref()).await;
         let Limits { leases_per_namespace, waiters_per_lease } = self.0.parts.applied_state.table.read().limits();
         let raft = self.0.parts.consensus.progress();
+        let warnings =
+            survey.as_ref().map(|(survey, _)| [survey.file_warnings(), self.0.parts.members.warnings()].concat());
         Ok(Response::new(v1::StatusResponse {
             header: self.0.headers.at(progress.revision),
             members,
@@ -169,7 +174,7 @@ impl ClusterService for Cluster {
             cluster_version: survey.and_then(|(survey, _)| survey.cluster_version()).unwrap_or(0),
             limits: Some(v1::ClusterLimits { leases_per_namespace, waiters_per_lease }),
             max_round_trip: self.0.parts.config.raft.max_round_trip().try_into().ok(),
-            warnings: if request.get_ref().include_health { self.0.parts.members.warnings() } else { Vec::new() },
+            warnings: warnings.unwrap_or_default(),
             under_way: self.under_way(),
         }))
     }

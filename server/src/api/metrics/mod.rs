@@ -26,8 +26,8 @@ use crate::{
     cluster::{consensus::Consensus, members::Members},
     ports::{admission::Port, tls::PortTls},
     recovery::backup::BackupMetrics,
-    replica::{applied::AppliedState, watch::WatchHub, write::Proposer},
-    storage::wire::format::VERSION,
+    replica::{applied::AppliedState, history::History, watch::WatchHub, write::Proposer},
+    storage::{reload::RejectedFiles, wire::format::VERSION},
 };
 
 /// The sources of the numbers.
@@ -43,6 +43,8 @@ pub(crate) struct Sources {
     /// The certificates of the ports that have some.
     pub(crate) certificates: Vec<PortTls>,
     pub(crate) access: Option<Access>,
+    pub(crate) rejected_files: RejectedFiles,
+    pub(crate) history: Option<History>,
     /// Returns the number of files that the process has open, or `None` if that is not known.
     pub(crate) open_files: fn() -> Option<u64>,
 }
@@ -70,6 +72,7 @@ impl Sources {
         self.work(&mut page, reader);
         self.ports(&mut page);
         self.security(&mut page);
+        self.files(&mut page);
         self.backups.register(page.0);
         let mut text = String::new();
         // Writing to a String cannot fail.
@@ -196,6 +199,25 @@ impl Sources {
         by_port("connections_standby", "Number of the open connections of a port that are standbys", Port::standbys);
         by_port("connections_limit", "Greatest number of connections of a port", |port| port.rules.connections);
         by_port("unfinished_request_bytes", "Bytes of requests that have arrived only in part", Port::unfinished);
+    }
+
+    fn files(&self, page: &mut Page<'_>) {
+        let rejected = self.rejected_files.list();
+        page.gauge("files_rejected", "Number of changed files that this replica has rejected", rejected.len() as u64);
+        let files = Family::<[(&str, String); 2], Gauge>::default();
+        for error in rejected {
+            // The encoder does not escape the values of labels.
+            let file =
+                tenure_text::escape::shown(&error.file.to_string_lossy()).replace('\\', "\\\\").replace('"', "\\\"");
+            files.get_or_create(&[("file", file), ("reason", error.fault.as_str().to_owned())]).set(1);
+        }
+        page.0.register(
+            "file_rejected_info",
+            "1 for each rejected file; the labels have its path and the reason",
+            files,
+        );
+        let resets = self.history.as_ref().map_or(0, History::resets);
+        page.counter("history_resets", "Number of times that a damaged history was set aside", resets);
     }
 
     fn security(&self, page: &mut Page<'_>) {

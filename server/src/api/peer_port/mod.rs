@@ -15,13 +15,13 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, stream::BoxStream};
+use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
 use tenure_proto::peer::v1::{
-    AppendRequest, AppendResponse, BackupHead, ChangeMembersRequest, ChangeMembersResponse, CommittedMembers,
-    ForwardRequest, ForwardResponse, HelloRequest, HelloResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    ProgressRequest, ProgressResponse, ReadIndexRequest, ReadIndexResponse, SetLogLevelRequest, SetLogLevelResponse,
-    SetRoleRequest, SetRoleResponse, TransferLeaderRequest, TransferLeaderResponse, Vitals, VitalsRequest, VoteRequest,
-    VoteResponse,
+    AppendRequest, AppendResponse, BackupHead, ChangeMembersRequest, ChangeMembersResponse, CheckFilesRequest,
+    CommittedMembers, FileReport, ForwardRequest, ForwardResponse, HelloRequest, HelloResponse, InstallSnapshotRequest,
+    InstallSnapshotResponse, ProgressRequest, ProgressResponse, ReadIndexRequest, ReadIndexResponse,
+    SetLogLevelRequest, SetLogLevelResponse, SetRoleRequest, SetRoleResponse, TransferLeaderRequest,
+    TransferLeaderResponse, Vitals, VitalsRequest, VoteRequest, VoteResponse,
     page_service_server::PageServiceServer,
     peer_service_server::{self, PeerServiceServer},
 };
@@ -122,7 +122,11 @@ pub(crate) struct OwnState {
     pub(crate) restored: Option<BackupHead>,
     pub(crate) log_level: Option<LogLevel>,
     pub(crate) read_page: Option<ReadPage>,
+    /// `None`: the replica has read no files at its start.
+    pub(crate) check_files: Option<CheckFiles>,
 }
+
+pub(crate) type CheckFiles = Arc<dyn Fn() -> BoxFuture<'static, FileReport> + Send + Sync>;
 
 type ForwardResponses = BoxStream<'static, Result<ForwardResponse, Status>>;
 
@@ -389,6 +393,15 @@ impl peer_service_server::PeerService for PeerService {
         Ok(Response::new(SetLogLevelResponse {}))
     }
 
+    async fn check_files(&self, request: Request<CheckFilesRequest>) -> Result<Response<FileReport>, Status> {
+        // As in `get_vitals`, the check must not make this replica join a cluster.
+        let Some(check_files) = self.own.check_files.as_ref().filter(|_| self.identity.cluster_id().is_some()) else {
+            return Ok(Response::new(FileReport::default()));
+        };
+        self.check(request.metadata(), request.extensions(), CallKind::Compare).await?;
+        Ok(Response::new(check_files().await))
+    }
+
     async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
         let Addresses { client, peer, http, .. } = self.advertise.clone();
         let snapshot_index = self.consensus.progress().snapshot_index;
@@ -403,6 +416,7 @@ impl peer_service_server::PeerService for PeerService {
             supported_version: VERSION,
             needed_version: self.own.applied.as_ref().map_or(0, |state| state.version_needed_after(snapshot_index)),
             restored: self.own.restored.clone(),
+            checks_files: self.own.check_files.is_some(),
             is_unconfirmed: self.consensus.is_unconfirmed(),
             process_id: self.members.as_ref().map_or(0, Members::process_id),
             ..self.members.as_ref().map(Members::bootstrap_facts).unwrap_or_default()

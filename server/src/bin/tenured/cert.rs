@@ -9,6 +9,7 @@ use std::{
     fs,
     io::Write as _,
     net::IpAddr,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -66,8 +67,8 @@ pub(crate) fn init(dir: &Path) -> anyhow::Result<()> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = authority()?.self_signed(&key)?;
     // The key first: a certificate without its key would look like an authority that is complete.
-    write_new(&dir.join("ca.key"), &key.serialize_pem())?;
-    write_new(&dir.join("ca.pem"), &certificate.pem())
+    write_new(&dir.join("ca.key"), &key.serialize_pem(), PRIVATE)?;
+    write_new(&dir.join("ca.pem"), &certificate.pem(), PUBLIC)
 }
 
 /// Makes the certificate of a member, for all of its ports. `{id}` in a name stands for the node id.
@@ -130,8 +131,8 @@ fn sign(
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = params.signed_by(&key, &issuer)?;
     let (cert, secret) = (dir.join(format!("{file}.pem")), dir.join(format!("{file}.key")));
-    write(&secret, &key.serialize_pem())?;
-    write(&cert, &certificate.pem())?;
+    write(&secret, &key.serialize_pem(), PRIVATE)?;
+    write(&cert, &certificate.pem(), PUBLIC)?;
     Ok(format!("{}  and  {}  for {subject}, valid for {days} days", cert.display(), secret.display()))
 }
 
@@ -171,7 +172,7 @@ fn revoke(dir: &Path, certificates: &[PathBuf]) -> anyhow::Result<String> {
             .collect(),
         key_identifier_method: KeyIdMethod::Sha256,
     };
-    write(&list, &params.signed_by(&issuer)?.pem()?)?;
+    write(&list, &params.signed_by(&issuer)?.pem()?, PUBLIC)?;
     Ok(format!("{}  revokes {} certificates: give it to every replica", list.display(), revoked.len()))
 }
 
@@ -260,18 +261,29 @@ fn valid_for(days: u32) -> anyhow::Result<CertificateParams> {
     Ok(params)
 }
 
+/// The mode of keys.
+const PRIVATE: u32 = 0o600;
+/// The mode of certificates and revocation lists. They are no secret, and the replica runs as another user than the
+/// one who copies them.
+const PUBLIC: u32 = 0o644;
+
 /// Writes a file that must not exist yet.
-fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
+fn write_new(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let file = fs::File::create_new(path);
     let mut file =
         file.with_context(|| format!("cannot create {}; an authority is never replaced here", path.display()))?;
-    file.write_all(text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
+    file.set_permissions(fs::Permissions::from_mode(mode))
+        .and_then(|()| file.write_all(text.as_bytes()))
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Writes a file in one step, so that a replica that reads it meanwhile finds the old one or the new one.
-fn write(path: &Path, text: &str) -> anyhow::Result<()> {
+fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let new = path.with_extension("new");
-    fs::write(&new, text)
+    // The mode comes first, because an interrupted run may have left a public file of this name.
+    fs::write(&new, "")
+        .and_then(|()| fs::set_permissions(&new, fs::Permissions::from_mode(mode)))
+        .and_then(|()| fs::write(&new, text))
         .and_then(|()| fs::rename(&new, path))
         .with_context(|| format!("cannot write {}", path.display()))
 }
@@ -297,6 +309,9 @@ mod tests {
         let list = ours.join("ca.crl");
         revoke(&ours, &[]).expect("an empty list");
         assert_eq!(revoked_before(&list).expect("a list").len(), 0);
+        let mode = |name| fs::metadata(ours.join(name)).expect("a file").permissions().mode() & 0o777;
+        assert_eq!(["ca.crl", "ca.pem", "user-alice.pem"].map(mode), [0o644; 3]);
+        assert_eq!(["ca.key", "user-alice.key"].map(mode), [0o600; 2]);
         let alice = ours.join("user-alice.pem");
         revoke(&ours, std::slice::from_ref(&alice)).expect("a list");
         let before = revoked_before(&list).expect("a list");

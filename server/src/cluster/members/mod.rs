@@ -4,13 +4,14 @@
 //! `founding.rs` bootstraps a cluster, as `roll_call.rs` decides and `init.rs` requests. `own_membership.rs` and
 //! `addresses.rs` keep what the cluster and this replica know of each other true. `vitals.rs` gathers facts about the
 //! members, `health.rs` and `progress.rs` judge them, and `autopilot.rs` and `desertion.rs` act on that. `under_way.rs`
-//! finishes what was interrupted, and `survey.rs` tells their versions.
+//! finishes what was interrupted, `survey.rs` tells their versions, and `file_reports.rs` the state of their files.
 
 mod addresses;
 mod autopilot;
 mod changes;
 mod desertion;
 mod error;
+mod file_reports;
 mod first_release;
 mod founding;
 mod health;

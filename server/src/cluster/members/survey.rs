@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
-use tenure_proto::peer::v1::HelloResponse;
+use tenure_proto::peer::v1::{FileReport, HelloResponse};
 
 use crate::{
     cluster::{
@@ -35,6 +35,9 @@ pub(crate) struct Answer {
     pub(crate) needed: u32,
     /// True if it was started with `bootstrap = true`.
     pub(crate) would_bootstrap: bool,
+    pub(super) checks_files: bool,
+    /// The state of its files. Only [`super::Members::survey_with_files`] asks for it.
+    pub(crate) files: FileReport,
 }
 
 /// Returns the newest cluster version that a replica supports. The first release does not say it.
@@ -49,7 +52,15 @@ async fn ask(peers: &Peers, id: u64, node: &Node) -> Result<Answer, &'static str
         return Err("runs with another data directory than the cluster knows");
     }
     let (supported, needed) = (supported_by(&hello), hello.needed_version.max(FIRST_VERSION));
-    Ok(Answer { round_trip, version: hello.version, supported, needed, would_bootstrap: hello.would_bootstrap })
+    Ok(Answer {
+        round_trip,
+        version: hello.version,
+        supported,
+        needed,
+        would_bootstrap: hello.would_bootstrap,
+        checks_files: hello.checks_files,
+        files: FileReport::default(),
+    })
 }
 
 impl Survey {

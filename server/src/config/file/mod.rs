@@ -202,7 +202,9 @@ impl Settings {
             key: String::new(),
             message: format!("cannot read the configuration: {error}"),
         })?;
-        Self::parse(&text, file)
+        let mut settings = Self::parse(&text, file)?;
+        settings.additions.file = Some(file.to_owned());
+        Ok(settings)
     }
 
     /// Checks the text of a configuration file. `file` is only named in errors.

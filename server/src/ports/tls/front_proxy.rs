@@ -15,7 +15,7 @@ use super::{pem, x509};
 use crate::{config::FrontProxy, ports::certificate_owner::CertificateOwner};
 
 /// The authorities of a port that has a front proxy.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Authorities {
     settings: Arc<FrontProxy>,
     of_proxies: Arc<dyn ClientCertVerifier>,

@@ -3,7 +3,7 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::Context as _;
 use rustls::{
     CertificateError, ClientConfig, Error, RootCertStore, ServerConfig,
     client::{Resumption, verify_server_cert_signed_by_trust_anchor},
@@ -26,15 +26,15 @@ use crate::{
     base::clock::Clock,
     config::{FrontProxy, TlsSettings},
     ports::certificate_owner::CertificateOwner,
+    storage::reload::{Fault, FileError, InFile as _, read_with},
 };
 
-/// The contents of the files.
+/// The contents of the files, except for the revocation lists.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Files {
+pub(crate) struct Files {
     cert: Vec<u8>,
     key: Vec<u8>,
     ca: Vec<u8>,
-    crl: Option<Vec<u8>>,
     /// The front proxy, and the file with its authorities.
     front_proxy: Option<(Arc<FrontProxy>, Vec<u8>)>,
 }
@@ -47,14 +47,12 @@ impl std::fmt::Debug for Files {
 }
 
 impl Files {
-    pub(super) fn read(settings: &TlsSettings, front_proxy: Option<&Arc<FrontProxy>>) -> anyhow::Result<Self> {
-        let read =
-            |path: &Path| tenure_text::file::bytes(path).with_context(|| format!("cannot read {}", path.display()));
+    pub(super) fn read(settings: &TlsSettings, front_proxy: Option<&Arc<FrontProxy>>) -> Result<Self, FileError> {
+        let read = |path: &Path| read_with(tenure_text::file::bytes, path);
         Ok(Self {
             cert: read(&settings.cert)?,
             key: read(&settings.key)?,
             ca: read(&settings.ca)?,
-            crl: settings.crl.as_deref().map(read).transpose()?,
             front_proxy: front_proxy.map(|proxy| read(&proxy.ca).map(|ca| (Arc::clone(proxy), ca))).transpose()?,
         })
     }
@@ -64,15 +62,10 @@ impl Files {
         let chain: Vec<CertificateDer<'_>> = pem::objects(&self.cert).ok()?;
         chain.iter().filter_map(Certificate::read).map(|certificate| certificate.validity.begins_at).max()
     }
-
-    /// Returns the same files with the revocation lists of others, if those differ.
-    pub(super) fn with_new_lists_of(&self, others: &Self) -> Option<Self> {
-        (self.crl != others.crl).then(|| Self { crl: others.crl.clone(), ..self.clone() })
-    }
 }
 
 /// Everything that new connections need.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Material {
     /// The files that this was made from.
     pub(super) files: Files,
@@ -80,11 +73,13 @@ pub(super) struct Material {
     /// The validity of the certificate, or of the one that ends first between it and its root, the root included.
     pub(super) validity: Option<Validity>,
     pub(super) revocations: Arc<Revocations>,
+    /// The CAs that may sign revocation lists: those in `ca`, and the intermediates of the replica's own certificate.
+    pub(super) list_signers: Vec<CertificateDer<'static>>,
     front_proxy: Option<Authorities>,
     provider: Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
     chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
+    key: Arc<PrivateKeyDer<'static>>,
     role: TlsRole,
     settings: Arc<TlsSettings>,
     clock: Arc<WallClock>,
@@ -110,52 +105,59 @@ impl Material {
     /// Checks the files, so that a mistake shows here and not at the first connection.
     pub(super) fn new(
         files: Files,
+        revocations: &Revocations,
         settings: &TlsSettings,
         role: TlsRole,
         clock: &Arc<WallClock>,
-    ) -> anyhow::Result<Self> {
+    ) -> Result<Self, FileError> {
         let (cert, ca) = (settings.cert.display(), settings.ca.display());
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let algorithms = &provider.signature_verification_algorithms;
-        let authorities = pem::certificates(&files.ca, &settings.ca)?;
+        let authorities = pem::certificates(&files.ca, &settings.ca).in_file(&settings.ca)?;
         let mut roots = RootCertStore::empty();
         for authority in &authorities {
             let added = roots.add(authority.clone());
-            added.with_context(|| format!("{ca} has a certificate that no authority can have"))?;
+            added
+                .with_context(|| format!("{ca} has a certificate that no authority can have"))
+                .in_file(&settings.ca)?;
         }
-        let chain = pem::certificates(&files.cert, &settings.cert)?;
-        let key = pem::private_key(&files.key, &settings.key)?;
+        let chain = pem::certificates(&files.cert, &settings.cert).in_file(&settings.cert)?;
+        let key = pem::private_key(&files.key, &settings.key).in_file(&settings.key)?;
         if let TlsRole::Peer(node_id) = role {
-            let owner = CertificateOwner::of(&chain[0], settings).map_err(|why| anyhow::anyhow!("{cert}: {why}"))?;
-            ensure!(
-                owner == CertificateOwner::Member(node_id),
-                "{cert} is the certificate of {owner}; this is member {node_id}"
-            );
+            let invalid = |message| FileError::new(&settings.cert, Fault::Invalid, message);
+            let owner = CertificateOwner::of(&chain[0], settings).map_err(|why| invalid(format!("{cert}: {why}")))?;
+            if owner != CertificateOwner::Member(node_id) {
+                return Err(invalid(format!("{cert} is the certificate of {owner}; this is member {node_id}")));
+            }
         }
         match verify_for_servers(&chain, &roots, clock.now(), algorithms) {
             Ok(()) => {}
             // Clients may know the server by another authority than the server knows them.
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature))
                 if !matches!(role, TlsRole::Peer(_)) => {}
-            Err(error) => bail!("{cert} is not valid now by {ca}: {}", explain::certificate(&error)),
+            Err(error) => {
+                let message = format!("{cert} is not valid now by {ca}: {}", explain::certificate(&error));
+                return Err(FileError::new(&settings.cert, Fault::Untrusted, message));
+            }
         }
         let validity = x509::first_to_end(&chain, &authorities, algorithms);
-        let revocations = match (&files.crl, &settings.crl) {
-            (Some(pem), Some(file)) => {
-                // The authority that signs for users is often between them and the one in `ca`, as it is for replicas.
-                let authorities: Vec<_> = authorities.iter().chain(&chain[1..]).cloned().collect();
-                Revocations::read(pem, file, &authorities, &settings.ca, algorithms)?
-            }
-            _ => Revocations::default(),
-        };
+        // The authority that signs for users is often between them and the one in `ca`, as it is for replicas.
+        let list_signers: Vec<_> = authorities.iter().chain(&chain[1..]).cloned().collect();
+        let revocations = revocations.verified_by(&list_signers, clock.now().as_secs());
 
         let (roots, revocations) = (Arc::new(roots), Arc::new(revocations));
-        let front_proxy = files.front_proxy.as_ref().map(|(proxy, ca)| Authorities::new(proxy, ca, &roots, &provider));
+        let front_proxy = files
+            .front_proxy
+            .as_ref()
+            .map(|(proxy, ca)| Authorities::new(proxy, ca, &roots, &provider).in_file(&proxy.ca));
         let front_proxy = front_proxy.transpose()?;
         let accepted = front_proxy.as_ref().map_or(&roots, |authorities| &authorities.all);
-        let verifier = CallerVerifier::new(role, accepted, &provider, &revocations)?;
-        let server = server_config(role, &provider, verifier, clock, chain.clone(), key.clone_key())
-            .with_context(|| format!("{cert} and {} do not belong together", settings.key.display()))?;
+        let verifier = CallerVerifier::new(role, accepted, &provider, &revocations).in_file(&settings.ca)?;
+        let server =
+            server_config(role, &provider, verifier, clock, chain.clone(), key.clone_key()).map_err(|error| {
+                let message = format!("{cert} and {} do not belong together: {error:#}", settings.key.display());
+                FileError::new(&settings.key, Fault::KeyMismatch, message)
+            })?;
         let settings = Arc::new(settings.clone());
         let (server, clock) = (Arc::new(server), Arc::clone(clock));
         Ok(Self {
@@ -163,15 +165,28 @@ impl Material {
             server,
             validity,
             revocations,
+            list_signers,
             front_proxy,
             provider,
             roots,
             chain,
-            key,
+            key: Arc::new(key),
             role,
             settings,
             clock,
         })
+    }
+
+    /// Returns the same certificates with other revocation lists. The certificates are not checked again, because a
+    /// revocation must take effect even if they have expired.
+    pub(super) fn with_revocations(&self, revocations: &Revocations) -> Result<Self, FileError> {
+        let revocations = Arc::new(revocations.verified_by(&self.list_signers, self.clock.now().as_secs()));
+        let accepted = self.front_proxy.as_ref().map_or(&self.roots, |authorities| &authorities.all);
+        let verifier =
+            CallerVerifier::new(self.role, accepted, &self.provider, &revocations).in_file(&self.settings.ca)?;
+        let server =
+            server_config(self.role, &self.provider, verifier, &self.clock, self.chain.clone(), self.key.clone_key());
+        Ok(Self { server: Arc::new(server.in_file(&self.settings.key)?), revocations, ..self.clone() })
     }
 
     /// Returns the owner of the first of the certificates that a handshake with these settings has accepted, or the
@@ -184,27 +199,28 @@ impl Material {
     }
 
     /// Checks that other members accept the certificate of a peer port now when this one connects to them.
-    pub(super) fn check_for_calls(&self) -> anyhow::Result<()> {
+    pub(super) fn check_for_calls(&self) -> Result<(), FileError> {
         let verify = |own: EndEntityCert<'_>| {
             let (algorithms, usage) = (self.provider.signature_verification_algorithms.all, KeyUsage::client_auth());
             own.verify_for_usage(algorithms, &self.roots.roots, &self.chain[1..], self.clock.now(), usage, None, None)
                 .map(drop)
         };
         let (TlsRole::Peer(_), cert) = (self.role, self.settings.cert.display()) else { return Ok(()) };
-        match EndEntityCert::try_from(&self.chain[0]).and_then(verify) {
-            Ok(()) => Ok(()),
-            Err(webpki::Error::RequiredEkuNotFoundContext(_)) => bail!(
+        let message = match EndEntityCert::try_from(&self.chain[0]).and_then(verify) {
+            Ok(()) => return Ok(()),
+            Err(webpki::Error::RequiredEkuNotFoundContext(_)) => format!(
                 "{cert} or a certificate of its chain lacks the extended key usage clientAuth, so other members refuse \
                  the connections of this one: get a certificate with both serverAuth and clientAuth"
             ),
-            Err(_) => bail!("{cert} has expired or is not valid now, so other members refuse it: get a new one"),
-        }
+            Err(_) => format!("{cert} has expired or is not valid now, so other members refuse it: get a new one"),
+        };
+        Err(FileError::new(&self.settings.cert, Fault::Untrusted, message))
     }
 
-    /// Returns what is wrong with files that are in use all the same.
-    pub(super) fn warnings(&self) -> Vec<String> {
+    /// Returns the reasons for which the other side of a new connection rejects the replica's certificate.
+    pub(super) fn faults_of_certificate(&self) -> Vec<String> {
         let (now, cert) = (self.clock.now().as_secs(), self.settings.cert.display());
-        let mut warnings = Vec::from_iter(self.check_for_calls().err().map(|error| error.to_string()));
+        let mut warnings = Vec::new();
         if self.revocations.include_any(&self.chain) {
             warnings.push(format!("{cert}: the certificate of this replica is revoked, so others do not accept it"));
         }
@@ -214,7 +230,23 @@ impl Material {
                 explain::date(ends_at)
             ));
         }
-        if let (Some(at), Some(crl)) = (self.revocations.next_update.filter(|at| *at <= now), &self.settings.crl) {
+        warnings
+    }
+
+    /// Returns what is wrong with files that are in use all the same.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.check_for_calls().err().map(|error| error.message));
+        warnings.extend(self.faults_of_certificate());
+        let Some(crl) = &self.settings.crl else { return warnings };
+        if self.revocations.has_list_of_unknown_signer() {
+            warnings.push(format!(
+                "{} has a revocation list that no authority in {} has signed: what it revokes stays revoked, and you \
+                 can remove it once its CA admits nobody",
+                crl.display(),
+                self.settings.ca.display()
+            ));
+        }
+        if let Some(at) = self.revocations.next_update().filter(|at| *at <= self.clock.now().as_secs()) {
             warnings.push(format!(
                 "{}: a revocation list has expired at {}: what it revokes stays revoked, but certificates that were \
                  revoked later are accepted until there is a new list",
@@ -228,20 +260,8 @@ impl Material {
     /// Returns the same settings with another certificate, which was not checked, as an attacker may have them.
     #[cfg(test)]
     pub(super) fn with_certificate_of(&self, files: &Files) -> Self {
-        Self {
-            files: files.clone(),
-            server: Arc::clone(&self.server),
-            validity: self.validity,
-            revocations: Arc::clone(&self.revocations),
-            front_proxy: None,
-            provider: Arc::clone(&self.provider),
-            roots: Arc::clone(&self.roots),
-            chain: pem::objects(&files.cert).unwrap(),
-            key: pem::private_key(&files.key, &self.settings.key).unwrap(),
-            role: self.role,
-            settings: Arc::clone(&self.settings),
-            clock: Arc::clone(&self.clock),
-        }
+        let key = Arc::new(pem::private_key(&files.key, &self.settings.key).unwrap());
+        Self { files: files.clone(), chain: pem::objects(&files.cert).unwrap(), key, ..self.clone() }
     }
 
     /// Returns the settings for a connection to the member `expected`, or to any member if that is `None`.
@@ -264,23 +284,6 @@ impl Material {
         config.enable_sni = false;
         Arc::new(config)
     }
-}
-
-/// Returns the settings for a connection to a server outside the cluster, which one of these authorities must vouch for.
-pub(super) fn public_client(
-    authorities: Vec<CertificateDer<'static>>,
-    clock: Arc<dyn Clock>,
-) -> anyhow::Result<Arc<ClientConfig>> {
-    let mut roots = RootCertStore::empty();
-    let (usable, _) = roots.add_parsable_certificates(authorities);
-    ensure!(usable > 0, "there are no certificates of authorities that could vouch for the server: set jwks_ca");
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    // The balancers in front of many issuers speak only TLS 1.2.
-    let config = ClientConfig::builder_with_details(provider, Arc::new(WallClock(clock)))
-        .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(Arc::new(config))
 }
 
 /// Returns the settings of accepted connections.

@@ -17,6 +17,8 @@ mod front_proxy;
 mod material;
 pub(crate) mod pem;
 mod plaintext;
+mod public_server;
+mod reload;
 mod revocation;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -34,27 +36,26 @@ use std::{
 
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::{
-    runtime::Handle,
-    sync::{Notify, Semaphore},
-};
+use tokio::{runtime::Handle, sync::Semaphore};
 use tokio_rustls::TlsConnector;
-use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::public_server::connect_by_host_name;
 use self::{
     accept::AcceptedStream,
     dialed::DialedStream,
     material::{Files, Material, WallClock},
+    revocation::Revocations,
 };
 use crate::{
     base::{clock::Clock, log_throttle::LogThrottle},
     config::{FrontProxy, TlsMode, TlsSettings},
     ports::net::{Conn, SharedConnector},
-    storage::disk::{SharedDisk, run_blocking},
+    storage::{
+        disk::{SharedDisk, run_blocking},
+        reload::{FileError, read_with},
+    },
 };
 
-/// The time between two looks at the files.
-pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest time for which a start waits for its certificate to begin. Authorities begin a certificate at the second
 /// of signing, by a clock that may be ahead.
 const MAX_WAIT_FOR_BEGINNING: Duration = Duration::from_secs(15);
@@ -100,6 +101,8 @@ struct Shared {
     /// The clock by which certificates are valid.
     clock: Arc<WallClock>,
     current: Mutex<Arc<Material>>,
+    /// The content of the file of revocation lists, if exactly its lists are in force.
+    lists_in_use: Mutex<Option<Vec<u8>>>,
     /// The number of times that new files were taken.
     replaced: AtomicU64,
     /// The runtime that does the handshakes of accepted connections. `None`: the one that reads the connection.
@@ -128,21 +131,29 @@ impl PortTls {
     ) -> anyhow::Result<Self> {
         let clock = Arc::new(WallClock(clock));
         let (paths, proxy) = (settings.clone(), front_proxy.clone());
-        let files = run_blocking(&**disk, move || Files::read(&paths, proxy.as_ref())).await??;
+        let reading = run_blocking(&**disk, move || {
+            let files = Files::read(&paths, proxy.as_ref())?;
+            let Some(crl) = &paths.crl else { return Ok((files, Revocations::default())) };
+            Ok::<_, FileError>((files, Revocations::read(&read_with(tenure_text::file::bytes, crl)?, crl)?))
+        });
+        let (files, revocations) = reading.await??;
         let early = Duration::from_secs(files.begins_at().unwrap_or_default().saturating_sub(clock.now().as_secs()));
         if !early.is_zero() && early <= MAX_WAIT_FOR_BEGINNING {
             tracing::info!(cert = %settings.cert.display(), ?early, "waiting for the certificate to begin");
             tokio::time::sleep(early).await;
         }
-        let current = Mutex::new(Arc::new(Material::new(files, &settings, role, &clock)?));
+        let (paths, its_clock) = (settings.clone(), Arc::clone(&clock));
+        let checking = run_blocking(&**disk, move || Material::new(files, &revocations, &paths, role, &its_clock));
+        let current = Mutex::new(Arc::new(checking.await??));
         let (places, refusals) = (Arc::new(Semaphore::new(MAX_HANDSHAKES)), LogThrottle::default());
-        let (replaced, has_peers, warned) = Default::default();
+        let (lists_in_use, replaced, has_peers, warned) = Default::default();
         let shared = Shared {
             settings,
             front_proxy,
             role,
             clock,
             current,
+            lists_in_use,
             replaced,
             handshakes,
             places,
@@ -164,83 +175,27 @@ impl PortTls {
     ///
     /// # Errors
     /// There are other members, and they would refuse the connections of this one.
-    pub(crate) fn check_for_peers(&self) -> anyhow::Result<()> {
+    pub(crate) fn check_for_peers(&self) -> Result<(), FileError> {
         self.check_material_for_peers(&self.current())
     }
 
-    fn check_material_for_peers(&self, material: &Material) -> anyhow::Result<()> {
+    fn check_material_for_peers(&self, material: &Material) -> Result<(), FileError> {
         if self.0.has_peers.load(Ordering::Relaxed) { material.check_for_calls() } else { Ok(()) }
     }
 
-    /// Looks at the files every few seconds until `closing`, and takes new ones when two looks have found the same. When
-    /// `reload` is notified, it takes them at once. Files that cannot be used change nothing. They are tried again at
-    /// each look, because time can mend them, and each reason is logged once.
-    pub(crate) async fn follow_files(&self, disk: SharedDisk, reload: Arc<Notify>, closing: CancellationToken) {
-        let (mut seen, mut logged) = (None, None);
-        loop {
-            self.warn();
-            let asked = tokio::select! {
-                () = closing.cancelled() => return,
-                () = reload.notified() => true,
-                () = tokio::time::sleep(RELOAD_INTERVAL) => false,
-            };
-            let (tls, before) = (self.clone(), seen.take());
-            // Long revocation lists take some time to read, so that happens beside Raft.
-            let looked = run_blocking(&*disk, move || {
-                let read =
-                    Files::read(&tls.0.settings, tls.0.front_proxy.as_ref()).map_err(|error| format!("{error:#}"));
-                let is_new = !read.as_ref().is_ok_and(|files| *files == tls.current().files);
-                // A file that is being written may have some of its authorities or revocation lists already.
-                let is_whole = asked || before.as_ref() == Some(&read);
-                let refusal = if is_new && is_whole { tls.replace(&read).err() } else { None };
-                (read, refusal)
-            });
-            let Ok((read, refusal)) = looked.await else { continue };
-            let error = refusal.as_ref().map(|(error, _)| error.clone());
-            if let Some((error, took_lists)) = refusal.filter(|(_, took_lists)| asked || *took_lists || error != logged)
-            {
-                let section = self.0.role.section();
-                tracing::error!(
-                    section,
-                    %error,
-                    took_lists,
-                    "the new certificates cannot be used: going on with the old ones"
-                );
-            }
-            (seen, logged) = (Some(read), error);
-        }
+    /// Lets a configuration check reject the wrong file of revocation lists, although a replica would start with it.
+    ///
+    /// # Errors
+    /// No trusted CA has signed any of the lists.
+    pub(crate) fn require_trusted_list(&self) -> Result<(), FileError> {
+        let settings = &self.0.settings;
+        let wrong = settings.crl.as_ref().filter(|_| self.current().revocations.has_only_lists_of_unknown_signers());
+        wrong.map_or(Ok(()), |file| Err(revocation::unknown_signer(file, settings)))
     }
 
-    /// Logs what is wrong with the present files, unless it was logged before.
-    pub(crate) fn warn(&self) {
-        let (warnings, mut warned) = (self.current().warnings(), self.0.warned.lock());
-        for warning in warnings.iter().filter(|warning| !warned.contains(warning)) {
-            tracing::warn!(section = self.0.role.section(), "{warning}");
-        }
-        *warned = warnings;
-    }
-
-    /// Takes new files. If they cannot be used, it returns the reason, and whether it has taken their revocation lists.
-    fn replace(&self, read: &Result<Files, String>) -> Result<(), (String, bool)> {
-        let files = read.as_ref().map_err(|error| (error.clone(), false))?;
-        let take = |files: Files| {
-            let material = Material::new(files, &self.0.settings, self.0.role, &self.0.clock)?;
-            // Open connections would hide the mistake until the next election. Only good files are worth keeping.
-            if self.current().check_for_calls().is_ok() {
-                self.check_material_for_peers(&material)?;
-            }
-            *self.0.current.lock() = Arc::new(material);
-            self.0.replaced.fetch_add(1, Ordering::Relaxed);
-            anyhow::Ok(())
-        };
-        if let Err(error) = take(files.clone()) {
-            // A revocation must not wait until somebody has corrected a certificate.
-            let lists = self.current().files.with_new_lists_of(files);
-            return Err((format!("{error:#}"), lists.is_some_and(|files| take(files).is_ok())));
-        }
-        let section = self.0.role.section();
-        tracing::info!(section, cert = %self.0.settings.cert.display(), "took new certificates");
-        Ok(())
+    /// Returns a reason for which the other side of a new connection rejects the present certificate.
+    pub(crate) fn fault_of_certificate(&self) -> Option<String> {
+        self.current().faults_of_certificate().into_iter().next()
     }
 
     fn current(&self) -> Arc<Material> {
@@ -259,7 +214,7 @@ impl PortTls {
 
     /// Returns the time at which a revocation list is to be replaced, in seconds since 1970, if there is one.
     pub(crate) fn next_revocation_list_at(&self) -> Option<u64> {
-        self.0.current.lock().revocations.next_update
+        self.0.current.lock().revocations.next_update()
     }
 
     /// Returns the section of the configuration that has the settings.
@@ -326,19 +281,6 @@ impl PortTls {
         }
         io::Error::new(io::ErrorKind::PermissionDenied, why)
     }
-}
-
-/// Encrypts a connection to a server that is no replica, whose certificate must be for this host name.
-pub(crate) async fn connect_by_host_name(
-    conn: Conn,
-    host: &str,
-    authorities: Vec<CertificateDer<'static>>,
-    clock: Arc<dyn Clock>,
-) -> anyhow::Result<Conn> {
-    let name = ServerName::try_from(host.to_owned())?;
-    let addr = conn.peer.clone();
-    let stream = TlsConnector::from(material::public_client(authorities, clock)?).connect(name, conn).await?;
-    Ok(Conn::new(stream, addr))
 }
 
 /// Tells whether a handshake failed because the other side does not use TLS yet: it answers with something else, or

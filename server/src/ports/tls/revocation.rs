@@ -4,63 +4,144 @@
 //! name is on a list that another one has signed. A cluster trusts two authorities of the same name while it replaces
 //! one by the other. So the signatures of lists are verified here, once for each file. webpki also reads no list of
 //! version 1 and none without extensions, which are what `openssl ca -gencrl` writes by default.
+//!
+//! A list counts even if its signer is unknown. It can only reject certificates, and an intermediate that the replica
+//! has stopped using still admits its users.
 
 use std::{
     collections::{HashMap, HashSet},
     path::Path,
+    sync::Arc,
 };
 
 use anyhow::{Context as _, bail, ensure};
-use rustls::{
-    crypto::WebPkiSupportedAlgorithms,
-    pki_types::{CertificateDer, CertificateRevocationListDer},
-};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use webpki::EndEntityCert;
 
 use super::{
     pem,
     x509::{BOOLEAN, Certificate, Der, INTEGER, SEQUENCE, Signed, TAGGED_0},
 };
+use crate::{
+    config::TlsSettings,
+    storage::reload::{Fault, FileError, InFile as _},
+};
 
 const OBJECT_IDENTIFIER: u8 = 0x06;
 
 /// The certificates that the lists of a file revoke. The default revokes none.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Revocations {
+    lists: Vec<KnownList>,
     /// The serial numbers, by the name of the authority.
-    serials: HashMap<Vec<u8>, HashSet<Vec<u8>>>,
-    /// The first time at which an authority was to publish the successor of a list, in seconds since 1970. `None`: no
-    /// list names one.
-    pub(super) next_update: Option<u64>,
+    serials: Arc<HashMap<Vec<u8>, HashSet<Vec<u8>>>>,
+}
+
+/// A list that is in force.
+#[derive(Clone, Debug)]
+struct KnownList {
+    der: Arc<[u8]>,
+    /// The time at which its authority was to publish the next one, in seconds since 1970.
+    next_update: Option<u64>,
+    is_empty: bool,
+    /// The CA that has signed it, if that is known and still trusted.
+    signer: Option<CertificateDer<'static>>,
+}
+
+impl KnownList {
+    fn is_signed_by(&self, authority: &CertificateDer<'_>) -> bool {
+        let list_and_authority = List::read(&self.der).zip(Certificate::read(authority));
+        list_and_authority.is_some_and(|(list, authority)| authority.has_signed(list.issuer, &list.signed))
+    }
+}
+
+/// The result of reading a changed file.
+pub(super) struct Update {
+    /// The lists to put into force.
+    pub(super) revocations: Revocations,
+    /// Set if they include a list that the file lacks.
+    pub(super) omission: Option<FileError>,
 }
 
 impl Revocations {
-    /// Reads the lists of a file, which these authorities must have signed. The paths are only named in errors.
-    pub(super) fn read(
+    /// Reads the lists of a file, without verifying them. The path is only named in errors.
+    pub(super) fn read(bytes: &[u8], file: &Path) -> Result<Self, FileError> {
+        Ok(Self::of(read_lists(bytes, file).in_file(file)?))
+    }
+
+    fn of(lists: Vec<KnownList>) -> Self {
+        let mut serials: HashMap<_, HashSet<_>> = HashMap::new();
+        for list in lists.iter().filter_map(|list| List::read(&list.der)) {
+            serials.entry(list.issuer.to_vec()).or_default().extend(list.serials.into_iter().map(<[u8]>::to_vec));
+        }
+        Self { lists, serials: Arc::new(serials) }
+    }
+
+    /// Returns the same lists with their signers. An earlier signer stays trusted while it is a valid intermediate of
+    /// one of these authorities.
+    pub(super) fn verified_by(&self, authorities: &[CertificateDer<'static>], now: u64) -> Self {
+        let is_intermediate = |der: &&CertificateDer<'static>| {
+            Certificate::read(der).is_some_and(|signer| {
+                let mut issuers = authorities.iter().filter_map(Certificate::read);
+                now <= signer.validity.ends_at && issuers.any(|issuer| signer.is_issued_by(&issuer))
+            })
+        };
+        let with_signer = |list: &KnownList| {
+            let signer = authorities.iter().find(|authority| list.is_signed_by(authority));
+            KnownList { signer: signer.or(list.signer.as_ref().filter(is_intermediate)).cloned(), ..list.clone() }
+        };
+        Self { lists: self.lists.iter().map(with_signer).collect(), serials: Arc::clone(&self.serials) }
+    }
+
+    /// Decides what a changed file puts into force in place of these lists.
+    ///
+    /// # Errors
+    /// The file is damaged, or it adds a list that no trusted CA has signed. It is then probably the wrong file.
+    pub(super) fn update(
+        &self,
         bytes: &[u8],
         file: &Path,
-        authorities: &[CertificateDer<'_>],
-        ca: &Path,
-        algorithms: &WebPkiSupportedAlgorithms,
-    ) -> anyhow::Result<Self> {
-        let (file, mut all) = (file.display(), Self::default());
-        let lists: Vec<CertificateRevocationListDer<'_>> =
-            pem::objects(bytes).with_context(|| format!("{file} is not a PEM file of revocation lists"))?;
-        ensure!(!lists.is_empty(), "{file} has no revocation list in PEM format, and is none in DER format");
-        let authorities: Vec<_> = authorities.iter().filter_map(Certificate::read).collect();
-        for list in &lists {
-            let list = List::read(list).context("it is damaged, or no revocation list").and_then(List::checked);
-            let list = list.with_context(|| format!("{file} has a revocation list that cannot be used"))?;
-            ensure!(
-                authorities.iter().any(|it| it.subject == list.issuer && list.signed.is_by(it, algorithms)),
-                "{file} has a revocation list that no authority in {} has signed with SHA-256 or better",
-                ca.display()
-            );
-            all.next_update = all.next_update.into_iter().chain(list.next_update).min();
-            let serials = list.serials.into_iter().map(<[u8]>::to_vec);
-            all.serials.entry(list.issuer.to_vec()).or_default().extend(serials);
+        settings: &TlsSettings,
+        authorities: &[CertificateDer<'static>],
+    ) -> Result<Update, FileError> {
+        let mut lists = read_lists(bytes, file).in_file(file)?;
+        let signers = || authorities.iter().chain(self.lists.iter().filter_map(|list| list.signer.as_ref()));
+        for list in &mut lists {
+            list.signer = signers().find(|signer| list.is_signed_by(signer)).cloned();
+            if list.signer.is_none() && !self.lists.iter().any(|present| present.der == list.der) {
+                return Err(unknown_signer(file, settings));
+            }
         }
-        Ok(all)
+        let has_no_successor = |signer: &CertificateDer<'static>| !lists.iter().any(|list| list.is_signed_by(signer));
+        let is_omitted = |list: &&KnownList| !list.is_empty && list.signer.as_ref().is_some_and(has_no_successor);
+        let omitted: Vec<_> = self.lists.iter().filter(is_omitted).cloned().collect();
+        let omission = (!omitted.is_empty()).then(|| {
+            let message = format!(
+                "{} lacks the revocation list of a CA that is still trusted, so a restart would admit the certificates \
+                 that this CA has revoked: append its list to the file",
+                file.display()
+            );
+            FileError::new(file, Fault::Incomplete, message)
+        });
+        lists.extend(omitted);
+        Ok(Update { revocations: Self::of(lists), omission })
+    }
+
+    pub(super) fn has_same_lists(&self, other: &Self) -> bool {
+        self.lists.iter().map(|list| &list.der).eq(other.lists.iter().map(|list| &list.der))
+    }
+
+    pub(super) fn has_list_of_unknown_signer(&self) -> bool {
+        self.lists.iter().any(|list| list.signer.is_none())
+    }
+
+    pub(super) fn has_only_lists_of_unknown_signers(&self) -> bool {
+        !self.lists.is_empty() && self.lists.iter().all(|list| list.signer.is_none())
+    }
+
+    /// Returns the first time at which a trusted CA was to publish a new list, in seconds since 1970.
+    pub(super) fn next_update(&self) -> Option<u64> {
+        self.lists.iter().filter(|list| list.signer.is_some()).filter_map(|list| list.next_update).min()
     }
 
     /// Tells whether any of these certificates is revoked. They are a certificate and those between it and its
@@ -71,6 +152,29 @@ impl Revocations {
                 self.serials.get(certificate.issuer()).is_some_and(|serials| serials.contains(certificate.serial()))
             })
     }
+}
+
+pub(super) fn unknown_signer(file: &Path, settings: &TlsSettings) -> FileError {
+    let message = format!(
+        "{} has a revocation list that no authority in {} has signed with SHA-256 or better",
+        file.display(),
+        settings.ca.display()
+    );
+    FileError::new(file, Fault::Untrusted, message)
+}
+
+fn read_lists(bytes: &[u8], file: &Path) -> anyhow::Result<Vec<KnownList>> {
+    let file = file.display();
+    let lists: Vec<CertificateRevocationListDer<'_>> =
+        pem::objects(bytes).with_context(|| format!("{file} is not a PEM file of revocation lists"))?;
+    ensure!(!lists.is_empty(), "{file} has no revocation list in PEM format, and is none in DER format");
+    let known = |der: &CertificateRevocationListDer<'_>| {
+        let list = List::read(der).context("it is damaged, or no revocation list").and_then(List::checked);
+        let list = list.with_context(|| format!("{file} has a revocation list that cannot be used"))?;
+        let is_empty = list.serials.is_empty();
+        Ok(KnownList { der: der.as_ref().into(), next_update: list.next_update, is_empty, signer: None })
+    };
+    lists.iter().map(known).collect()
 }
 
 /// A revocation list of version 1 or 2 (RFC 5280, 5.1).
@@ -133,16 +237,15 @@ mod tests {
     use std::{fs, sync::Arc};
 
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio_util::sync::CancellationToken;
 
     use crate::{
         config::{TlsMode, TlsSettings},
         ports::tls::{
-            PortTls, RELOAD_INTERVAL, TlsRole,
+            PortTls, TlsRole,
             material::Files,
-            tests::{Authority, InProcess, load, seen, try_load},
+            tests::{Authority, InProcess, follow, load, seen, try_load},
         },
-        storage::disk::SystemDisk,
+        storage::reload::RELOAD_INTERVAL,
     };
 
     fn member(authority: &Authority, id: u64) -> TlsSettings {
@@ -205,14 +308,13 @@ mod tests {
 
     #[tokio::test]
     async fn list_that_cannot_be_used_is_refused_with_the_reason() {
-        let (authority, other) = (Authority::new("prod"), Authority::new("prod"));
+        let authority = Authority::new("prod");
         let settings = member(&authority, 1);
         let good = authority.revoke(&[], 2100);
         for (text, expected) in [
             ("", "has no revocation list in PEM format"),
             (&*authority.pem, "has no revocation list in PEM format"),
             (&good[..good.len() / 2], "is not a PEM file of revocation lists"),
-            (&*other.revoke(&[], 2100), "has a revocation list that no authority in"),
             ("-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n", "has a revocation list that cannot be used"),
         ] {
             let settings = TlsSettings { crl: Some(authority.file("bad.crl", text)), ..settings.clone() };
@@ -229,11 +331,7 @@ mod tests {
         let (stolen, other) =
             (load(stolen, TlsRole::Peer(1)).await, load(member(&authority, 3), TlsRole::Peer(3)).await);
         let replica = load(TlsSettings { crl: Some(crl.clone()), ..own }, TlsRole::Peer(2)).await;
-        let closing = CancellationToken::new();
-        let following = tokio::spawn({
-            let (replica, closing) = (replica.clone(), closing.clone());
-            async move { replica.follow_files(SystemDisk::shared(), Arc::default(), closing).await }
-        });
+        let _following = follow(&replica);
 
         let connect = async |from: &PortTls, to: &PortTls, id| {
             let connected =
@@ -272,7 +370,5 @@ mod tests {
         of_other.write_all(b"I ").await.expect("it is open");
         of_other.read_to_string(&mut answer).await.expect("an answer");
         assert_eq!(answer, "member 3");
-        closing.cancel();
-        following.await.expect("no panic");
     }
 }

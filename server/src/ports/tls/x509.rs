@@ -113,6 +113,16 @@ impl<'a> Certificate<'a> {
         let validity = Validity { begins_at: times.take_time()?, ends_at: times.take_time()? };
         Some(Self { signed, issuer, validity, subject: fields.take(SEQUENCE)?, key: fields.take_whole()? })
     }
+
+    /// Tells whether this authority has signed something that names `issuer` as its signer.
+    pub(super) fn has_signed(&self, issuer: &[u8], signed: &Signed<'_>) -> bool {
+        self.subject == issuer
+            && signed.is_by(self, &rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms)
+    }
+
+    pub(super) fn is_issued_by(&self, authority: &Certificate<'_>) -> bool {
+        authority.has_signed(self.issuer, &self.signed)
+    }
 }
 
 /// Returns the common name of a certificate. `None`: it has not exactly one, in UTF-8 or ASCII.

@@ -4,6 +4,7 @@
 //! useless.
 
 mod data_dir;
+mod file_check;
 mod ports;
 mod probe;
 mod supervision;
@@ -70,6 +71,7 @@ use crate::{
         backup_file::Restored,
         disk::{SharedDisk, run_blocking},
         identity::Identity,
+        reload::Reloader,
     },
 };
 
@@ -169,7 +171,7 @@ struct Replica {
     peers: Peers,
     certificates: Certificates,
     access: Option<Access>,
-    reload: Arc<Notify>,
+    reloader: Reloader,
     supervision: Supervision,
     restored: Option<Restored>,
     calls: Arc<CallMetrics>,
@@ -244,7 +246,7 @@ impl Replica {
         let access = match config.security.client.clone() {
             Some(settings) => {
                 let (clock, connector) = (Arc::clone(&clock), Arc::clone(&connector));
-                let loading = Access::load(settings, config.node_id, clock, &disk, connector);
+                let loading = Access::load(settings, config.node_id, Some(&config.data_dir), clock, &disk, connector);
                 Some(loading.await.context("security.client")?)
             }
             None => None,
@@ -281,7 +283,7 @@ impl Replica {
             peers,
             certificates,
             access,
-            reload,
+            reloader: Reloader::new(Arc::clone(&disk), reload),
             supervision: environment.supervision,
             restored,
             calls: CallMetrics::new(),
@@ -374,6 +376,7 @@ impl Replica {
             applied: Some(Arc::clone(&self.applied)),
             restored: self.restored.as_ref().map(|restored| restored.head.clone()),
             log_level: self.supervision.log_level.clone(),
+            check_files: self.file_check(),
             read_page: Some(Arc::new(move |request| Box::pin(Arc::clone(&lists).read_page(request)))),
         });
         let incoming = secured(incoming, &self.certificates.peer);
@@ -389,6 +392,8 @@ impl Replica {
             ports: ports.all(),
             certificates: self.certificates.different().collect(),
             access: self.access.clone(),
+            rejected_files: self.reloader.rejected.clone(),
+            history: self.history.clone(),
             open_files: descriptors.open,
             proposer: self.proposer.clone(),
             calls: Arc::clone(&self.calls),

@@ -1,6 +1,6 @@
 //! The ports of a replica: how many connections each of them takes, and with which certificates.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
 use anyhow::Context as _;
 use futures::StreamExt as _;
@@ -23,12 +23,17 @@ use crate::{
         net::{Incoming, TcpConnector},
         tls::{PortTls, TlsRole},
     },
-    storage::disk::{SharedDisk, SystemDisk},
+    storage::{
+        disk::{SharedDisk, SystemDisk},
+        reload::Reloadable as _,
+    },
 };
 
 /// The parts of a replica that neither [`Config`] nor [`super::Environment`] can have a field for.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Extras {
+    /// The file that the configuration came from.
+    pub(crate) config_file: Option<PathBuf>,
     /// The address of the failover port.
     pub(crate) failover: Option<SocketAddr>,
     pub(crate) front_proxy: Option<Arc<FrontProxy>>,
@@ -111,13 +116,13 @@ async fn check(config: &Config, extras: &Extras) -> anyhow::Result<()> {
     let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
     for tls in Certificates::load(config, extras, extras.front_proxy.is_some(), &clock, &disk, None).await?.different()
     {
-        tls.check_for_peers().context(tls.section())?;
+        tls.check_for_peers().and_then(|()| tls.require_trusted_list()).context(tls.section())?;
         tls.warn();
     }
     if let Some(client) = config.security.client.clone() {
         // Opening the audit would create its file.
         let client = ClientSecurity { audit: None, ..client };
-        let access = Access::load(client, config.node_id, clock, &disk, Arc::new(TcpConnector)).await;
+        let access = Access::load(client, config.node_id, None, clock, &disk, Arc::new(TcpConnector)).await;
         access.and_then(|access| access.require_tokens_file()).context("security.client")?;
     }
     Ok(())

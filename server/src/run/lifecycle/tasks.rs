@@ -80,16 +80,10 @@ impl Replica {
 
     fn spawn_reloads(&self) {
         for tls in self.certificates.all() {
-            let disk = Arc::clone(&self.disk);
-            let reload = Arc::clone(&self.reload);
-            let task = |end| async move { tls.follow_files(disk, reload, end).await };
-            self.spawn("certificates", &self.raft, Until::Closing, task);
+            self.spawn_loop("certificates", &self.raft, Until::Closing, self.reloader.clone().follow(tls));
         }
         if let Some(access) = self.access.clone() {
-            let disk = Arc::clone(&self.disk);
-            let reload = Arc::clone(&self.reload);
-            let task = |end| async move { access.follow_files(disk, reload, end).await };
-            self.spawn("policy", &self.raft, Until::Closing, task);
+            self.spawn_loop("policy", &self.raft, Until::Closing, access.follow_files(self.reloader.clone()));
         }
     }
 

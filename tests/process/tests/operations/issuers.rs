@@ -33,6 +33,7 @@ async fn key_without_an_algorithm_verifies_the_tokens_of_each_section_of_its_iss
     for (claims, code, words) in [
         (r#""aud":"cli","email":"ann@id.test","email_verified":"true""#, 0, "user:ann@id.test"),
         (r#""aud":"cli","email":"ann@id.test","email_verified":false"#, 1, "email_verified is not true"),
+        (r#""aud":"elsewhere","sub":"7""#, 1, r#"not accepted here (aud: "elsewhere")"#),
         (r#""aud":"ci","sub":"7","realm_access":{"roles":["ops"]}"#, 0, "group:ops"),
     ] {
         let token = format!(
@@ -47,5 +48,22 @@ async fn key_without_an_algorithm_verifies_the_tokens_of_each_section_of_its_iss
             words,
         )?;
     }
+    fs::write(cluster.dir().join("token"), "x".repeat(18_000))?;
+    says(&tenure(&cluster, "whoami --ca ca.pem --token-file token", 1).await?, "use a shorter token")?;
     cluster.passed()
+}
+
+#[tokio::test]
+async fn shared_issuer_without_a_policy_is_warned_of() -> anyhow::Result<()> {
+    let issuer = "[[security.client.jwt]]\nissuer = 'https://token.actions.githubusercontent.com'\naudience = 'tenure'
+        jwks = 'DIR/keys.json'";
+    for (policy, is_warned) in [("", true), ("[security.client]\npolicy = '/dev/null'", false)] {
+        let cluster = secured("shared-issuer", 1, &format!("{policy}\n{issuer}")).await?;
+        let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": "A".repeat(43) }] });
+        fs::write(cluster.dir().join("keys.json"), keys.to_string())?;
+        let checked = tenured(&cluster, "check-config --config node-1.toml", 0).await?;
+        anyhow::ensure!(checked.err.contains("every customer of this issuer") == is_warned, "{checked:?}");
+        cluster.passed()?;
+    }
+    Ok(())
 }

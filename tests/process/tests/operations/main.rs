@@ -14,6 +14,7 @@ mod monitoring;
 mod openssl;
 mod operator;
 mod recovery;
+mod rejected_files;
 mod reload;
 mod results;
 mod rolling;

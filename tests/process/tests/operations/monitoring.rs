@@ -126,6 +126,23 @@ async fn promtool_accepts_the_metrics_and_every_panel_of_the_dashboard_has_data(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alert_names_a_rejected_file_whatever_its_name() -> anyhow::Result<()> {
+    let name = r#"po"li\cy.toml"#;
+    let mut cluster =
+        crate::openssl::secured("alert-file", 1, &format!("client = {{ policy = 'DIR/{name}' }}")).await?;
+    let policy = cluster.dir().join(name);
+    fs::write(&policy, "")?;
+    cluster.replicas[0].spawn()?;
+    cluster.replicas[0].log_with("recovered").await?;
+    let prometheus = Prometheus::scraping(&[cluster.replicas[0].http.addr()])?;
+    fs::remove_file(&policy)?;
+    let query = r#"ALERTS{alertname="TenureFileRejected",reason="missing"}"#;
+    let alert = eventually(async || prometheus.query(query).await?.pop().context("there is no alert")).await?;
+    ensure!(alert["metric"]["file"].as_str() == policy.to_str(), "{alert}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn alerts_notice_real_faults() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare("alerts", Settings::failovers())?;
     configure(&cluster, "[backup]\nto = '/dev/null/nowhere'\n")?;

@@ -57,6 +57,12 @@ impl Report {
         Some(format!("node {} {}", member.node_id, health.problem))
     }
 
+    /// Returns the first reason why a member could not start again, as a sentence.
+    fn restart_problem(&self) -> Option<String> {
+        let (member, health) = self.members.iter().find(|(_, health)| !health.restart_problem.is_empty())?;
+        Some(format!("node {} is not safe to restart: {}", member.node_id, health.restart_problem))
+    }
+
     /// Returns advice if a measured round trip is too long for the timing of the replicas.
     fn timing_advice(&self) -> Option<String> {
         let longest = self.members.iter().filter_map(|(_, health)| duration(health.round_trip.as_ref())).max()?;
@@ -113,6 +119,7 @@ fn member_document((member, health): &(Member, MemberHealth)) -> Value {
         "supportedVersion": health.supported_version,
         "neededVersion": health.needed_version,
         "wouldBootstrap": health.would_bootstrap,
+        "restartProblem": health.restart_problem,
     })
 }
 
@@ -168,7 +175,7 @@ pub(super) async fn upgrade(client: &Client, printer: Printer) -> Result<(), Fai
     };
     let stops =
         || (report.failure_tolerance() < Some(1)).then(|| "the cluster stops while a voter is restarted".to_owned());
-    let problem = report.problem().or_else(stops);
+    let problem = report.problem().or_else(|| report.restart_problem()).or_else(stops);
     let verdict = problem
         .as_ref()
         .map_or_else(|| "One member can be restarted now".to_owned(), |why| format!("Wait: {}", shown(why)));

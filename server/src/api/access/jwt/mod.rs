@@ -11,6 +11,7 @@ mod tests;
 use std::{
     collections::HashMap,
     fmt,
+    path::Path,
     sync::atomic::{AtomicBool, Ordering},
 };
 
@@ -24,7 +25,10 @@ use sha2::{Digest as _, Sha256};
 pub(super) use self::keys::read_keys;
 use self::{claims::Claims, keys::Key};
 use super::Principal;
-use crate::config::JwtIssuer;
+use crate::{
+    config::{JwtIssuer, KeySetSource},
+    storage::reload::{FileError, InFile as _},
+};
 
 /// The difference between the clocks of an issuer and a replica that is tolerated, in seconds.
 const LEEWAY: u64 = 30;
@@ -32,6 +36,26 @@ const LEEWAY: u64 = 30;
 const MAX_VERIFIED: usize = 10_000;
 /// The greatest length of a token. Longer ones do not fit into the headers of a call.
 const MAX_BYTES: usize = 16 << 10;
+/// The greatest number of characters of a claim that an error repeats.
+const MAX_QUOTED_CHARS: usize = 200;
+/// Issuers whose every customer can get a token for any audience.
+const SHARED_ISSUERS: [&str; 5] = [
+    "token.actions.githubusercontent.com",
+    "gitlab.com",
+    "accounts.google.com",
+    "app.terraform.io",
+    "agent.buildkite.com",
+];
+
+pub(super) fn is_shared_issuer(issuer: &str) -> bool {
+    SHARED_ISSUERS.contains(&issuer.trim_start_matches("https://").trim_end_matches('/'))
+}
+
+/// Quotes a claim of a token whose signature was not verified.
+fn quoted(claim: Option<&Value>) -> String {
+    let text = claim.map_or_else(|| "none".to_owned(), Value::to_string);
+    tenure_text::escape::shown(&text.chars().take(MAX_QUOTED_CHARS).collect::<String>()).into_owned()
+}
 
 /// The issuers with their keys, and the tokens that were verified with them.
 #[derive(Debug, Default)]
@@ -44,6 +68,7 @@ struct Issuer {
     settings: JwtIssuer,
     /// The keys. There are none before they were fetched.
     keys: Vec<Key>,
+    has_key_set: bool,
     /// Whether a token without the claim for groups was logged.
     has_warned: AtomicBool,
 }
@@ -66,7 +91,7 @@ pub(super) enum Refusal {
 /// The key of a token, which is not among those of its issuer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct UnknownKey {
-    /// The digest of its id, or of the token if that names none.
+    /// The digest of its id, or of the token if that names no new id.
     pub(super) digest: [u8; 32],
     /// The places in the configuration of the sections that might accept the token with other keys.
     pub(super) issuers: Vec<usize>,
@@ -77,15 +102,20 @@ impl Issuers {
     ///
     /// # Errors
     /// Returns what is wrong with a key set.
-    pub(super) fn new<'a>(issuers: impl Iterator<Item = (&'a JwtIssuer, Option<&'a str>)>) -> anyhow::Result<Self> {
+    pub(super) fn new<'a>(issuers: impl Iterator<Item = (&'a JwtIssuer, Option<&'a str>)>) -> Result<Self, FileError> {
         let issuer = |(settings, key_set): (&JwtIssuer, Option<&str>)| {
-            let keys = key_set.map(|text| read_keys(text, &settings.jwks)).transpose()?.unwrap_or_default();
-            if keys.is_empty() && key_set.is_some() {
-                tracing::warn!("{} has no key that can verify a token: it needs {}", settings.jwks, keys::WANTED);
-            }
-            anyhow::Ok(Issuer { settings: settings.clone(), keys, has_warned: AtomicBool::default() })
+            let keys = key_set.map(|text| read_keys(text, &settings.jwks)).transpose();
+            let keys = keys.in_file(Path::new(&settings.jwks.to_string()))?.unwrap_or_default();
+            let has_key_set = key_set.is_some();
+            Ok(Issuer { settings: settings.clone(), keys, has_key_set, has_warned: AtomicBool::default() })
         };
         Ok(Self { issuers: issuers.map(issuer).collect::<Result<_, _>>()?, verified: Mutex::default() })
+    }
+
+    pub(super) fn warn_of_useless_key_sets(&self) {
+        for issuer in self.issuers.iter().filter(|issuer| issuer.has_key_set && issuer.keys.is_empty()) {
+            tracing::warn!("{} has no key that can verify a token: it needs {}", issuer.settings.jwks, keys::WANTED);
+        }
     }
 
     /// Returns the owner of a token. `now` is in seconds since 1970.
@@ -129,7 +159,12 @@ impl Issuers {
         let name = claimed.get("iss").and_then(Value::as_str);
         let mut sections =
             self.issuers.iter().enumerate().filter(|(_, it)| Some(&*it.settings.issuer) == name).peekable();
-        sections.peek().ok_or_else(|| invalid("the token is of an issuer that is not accepted here"))?;
+        sections.peek().ok_or_else(|| {
+            invalid(&format!(
+                "the token is of an issuer that is not accepted here (iss: {})",
+                quoted(claimed.get("iss"))
+            ))
+        })?;
         let audiences =
             claims::texts(&claimed, "aud").ok_or_else(|| invalid("the token has no audience (claim aud)"))?;
         let (mut refusal, mut issuers) = (None, Vec::new());
@@ -141,11 +176,14 @@ impl Issuers {
             }
         }
         if issuers.is_empty() {
-            return Err(invalid(
-                refusal.as_deref().unwrap_or("the token is for an audience that is not accepted here"),
-            ));
+            return Err(Refusal::Invalid(refusal.unwrap_or_else(|| {
+                format!("the token is for an audience that is not accepted here (aud: {})", quoted(claimed.get("aud")))
+            })));
         }
-        let digest = Sha256::digest(header.kid.as_deref().unwrap_or(token)).into();
+        // An id that is in use for another key does not tell this one from the next.
+        let mut keys = issuers.iter().flat_map(|index| &self.issuers[*index].keys);
+        let new_id = header.kid.as_deref().filter(|_| !keys.any(|key| key.id == header.kid));
+        let digest = Sha256::digest(new_id.unwrap_or(token)).into();
         Err(Refusal::UnknownKey(UnknownKey { digest, issuers }))
     }
 }
@@ -169,8 +207,8 @@ impl Issuer {
                 Some(Err(error)) => return Some(Err(format!("the token is not accepted: {error}"))),
                 None => format!("its key is not for {:?}", header.alg),
             };
-            // Without an id on both sides, a wrong signature is the only sign of a new key.
-            if key.id.is_some() && key.id == header.kid {
+            // A wrong signature is the only sign of a new key without an id, or with the id of its predecessor.
+            if key.id.is_some() && key.id == header.kid && matches!(self.settings.jwks, KeySetSource::File(_)) {
                 refusal = Some(Err(format!("the token is not accepted: {why}")));
             }
         }

@@ -1,7 +1,10 @@
 //! The keys of issuers that are fetched from a URL.
 //!
 //! The replica never waits for an issuer, neither when it starts nor in a call. Until it has the keys, it refuses the
-//! tokens of that issuer, and after a failure it goes on with those that it has.
+//! tokens of that issuer, and after a failure it goes on with those that it has. It starts with the keys that it
+//! fetched last.
+
+mod stored;
 
 use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
 
@@ -18,6 +21,7 @@ use tokio::{sync::Notify, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
+use self::stored::KeyFile;
 use super::jwt::{UnknownKey, read_keys};
 use crate::{
     base::clock::Clock,
@@ -43,6 +47,8 @@ const MAX_HEAD_BYTES: usize = 64 << 10;
 /// The greatest number of unknown keys of one issuer that are remembered. The token of a forgotten one is told to try
 /// again.
 const MAX_UNKNOWN: usize = 1_024;
+/// The seconds for which stored keys must remain usable if a restart is to be approved.
+const RESTART_TIME: u64 = 3_600;
 
 /// The keys that were fetched.
 #[derive(Debug)]
@@ -59,6 +65,8 @@ pub(super) struct KeySets {
 struct KeySet {
     issuer: JwtIssuer,
     url: KeySetUrl,
+    /// `None`: the keys are not stored.
+    file: Option<KeyFile>,
     state: Mutex<State>,
     /// Notified when a token names an unknown key.
     wanted: Notify,
@@ -87,15 +95,15 @@ pub(super) struct Network {
 }
 
 impl KeySets {
-    pub(super) fn new(issuers: &[JwtIssuer]) -> Self {
+    /// Begins with the keys that are stored in `data_dir`. `now` is in seconds since 1970. Blocking.
+    pub(super) fn new(issuers: &[JwtIssuer], data_dir: Option<&Path>, now: u64) -> Self {
         let mut different: Vec<Arc<KeySet>> = Vec::new();
         let source =
             |it: &JwtIssuer| (it.issuer.clone(), it.jwks.clone(), it.jwks_ca.clone(), it.jwks_token_file.clone());
         let key_set = |issuer: &JwtIssuer| {
             let KeySetSource::Url(url) = &issuer.jwks else { return None };
             if !different.iter().any(|keys| source(&keys.issuer) == source(issuer)) {
-                let (state, wanted) = Default::default();
-                different.push(Arc::new(KeySet { issuer: issuer.clone(), url: url.clone(), state, wanted }));
+                different.push(Arc::new(KeySet::new(issuer, url, data_dir, now)));
             }
             different.iter().find(|keys| source(&keys.issuer) == source(issuer)).cloned()
         };
@@ -113,6 +121,25 @@ impl KeySets {
         self.different.iter().filter(|keys| keys.state.lock().failure.is_some()).count()
     }
 
+    /// Checks that a restart with these issuers would find every key set that is in use now. Blocking.
+    ///
+    /// # Errors
+    /// The keys of an issuer exist only in memory.
+    pub(super) fn check_restart(&self, issuers: &[JwtIssuer], now: u64) -> anyhow::Result<()> {
+        for keys in &self.different {
+            let stays = issuers.iter().any(|it| it.issuer == keys.issuer.issuer && it.jwks == keys.issuer.jwks);
+            let Some(file) = keys.file.as_ref().filter(|_| stays && keys.state.lock().text.is_some()) else { continue };
+            file.load(&keys.issuer, now + RESTART_TIME).with_context(|| {
+                format!(
+                    "the keys of issuer {} would be lost until it responds, because their copy {} is unusable",
+                    keys.issuer.issuer,
+                    file.path().display()
+                )
+            })?;
+        }
+        Ok(())
+    }
+
     /// Fetches the keys, and keeps them current. It ends only if there is nothing to fetch.
     pub(super) async fn follow(&self, network: &Network) {
         join_all(self.different.iter().map(|keys| self.follow_issuer(keys, network))).await;
@@ -125,9 +152,13 @@ impl KeySets {
             keys.state.lock().begun += 1;
             let fetched = timeout(FETCH_TIMEOUT, keys.fetch(network)).await;
             let fetched = fetched.unwrap_or_else(|_| Err(anyhow::anyhow!("no full answer within {FETCH_TIMEOUT:?}")));
-            let has_failed = fetched.is_err();
+            let text = fetched.as_ref().ok().cloned();
             if keys.take(fetched) {
                 self.changed.notify_one();
+            }
+            let has_failed = text.is_none();
+            if let Some(text) = text {
+                keys.store(text, network).await;
             }
             tokio::time::sleep(MIN_INTERVAL).await;
             keys.state.lock().fresh = None;
@@ -151,6 +182,28 @@ impl KeySets {
 }
 
 impl KeySet {
+    fn new(issuer: &JwtIssuer, url: &KeySetUrl, data_dir: Option<&Path>, now: u64) -> Self {
+        let file = data_dir.map(|dir| KeyFile::new(dir, issuer));
+        let stored = file.as_ref().filter(|file| file.path().exists()).and_then(|file| {
+            let warn = |error: &anyhow::Error| {
+                let file = file.path().display();
+                tracing::warn!(issuer = issuer.issuer, %file, %error, "the stored keys of an issuer are not used");
+            };
+            file.load(issuer, now).inspect_err(warn).ok()
+        });
+        let state = Mutex::new(State { text: stored.map(Arc::from), ..State::default() });
+        Self { issuer: issuer.clone(), url: url.clone(), file, state, wanted: Notify::new() }
+    }
+
+    /// Stores keys after every fetch, because their age counts from the last one.
+    async fn store(&self, text: String, network: &Network) {
+        let Some(file) = self.file.clone() else { return };
+        let now = network.clock.wall_unix_ms() / 1_000;
+        if let Ok(Err(error)) = run_blocking(&*network.disk, move || file.store(text, now)).await {
+            tracing::warn!(issuer = self.issuer.issuer, %error, "cannot store the keys of an issuer in the data directory");
+        }
+    }
+
     /// Asks for another attempt, because of an unknown key. Returns why the key may exist all the same. `None`: it was
     /// missing a moment ago, in an attempt that began after a token had named it.
     fn ask_for(&self, key: [u8; 32], searched: Option<&Arc<str>>) -> Option<String> {
@@ -221,8 +274,8 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     tenure_text::file::bytes(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// Reads the text of a key set or of a token, as any shell may have saved it.
-pub(super) fn read_file(path: &Path) -> anyhow::Result<Arc<str>> {
+/// Reads the text of a token, as any shell may have saved it.
+fn read_file(path: &Path) -> anyhow::Result<Arc<str>> {
     Ok(tenure_text::file::text(&read(path)?).into())
 }
 

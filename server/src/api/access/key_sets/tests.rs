@@ -17,7 +17,6 @@ use tokio::{
     task::yield_now,
 };
 use tokio_rustls::TlsAcceptor;
-use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::*;
@@ -135,6 +134,15 @@ struct Replica {
 
 impl Replica {
     async fn start(url: &str, connector: SharedConnector, change: impl FnOnce(&mut JwtIssuer)) -> Self {
+        Self::start_in(None, url, connector, change).await
+    }
+
+    async fn start_in(
+        data_dir: Option<&Path>,
+        url: &str,
+        connector: SharedConnector,
+        change: impl FnOnce(&mut JwtIssuer),
+    ) -> Self {
         let mut issuer = JwtIssuer {
             issuer: ISSUER.into(),
             audience: "tenure".into(),
@@ -155,12 +163,10 @@ impl Replica {
             audit: None,
         };
         let disk = SystemDisk::shared();
-        let loading = Access::load(settings, 1, SystemClock::shared(), &disk, connector);
+        let loading = Access::load(settings, 1, data_dir, SystemClock::shared(), &disk, connector);
         let access = loading.await.expect("there are no files");
-        let following = access.clone();
-        let following = tokio::spawn(async move {
-            following.follow_files(disk, Arc::default(), CancellationToken::new()).await;
-        });
+        let following =
+            tokio::spawn(access.clone().follow_files(crate::storage::reload::Reloader::new(disk, Arc::default())));
         Self { access, _following: AbortOnDropHandle::new(following) }
     }
 
@@ -284,11 +290,55 @@ async fn key_is_refused_for_good_only_after_a_fetch_that_began_when_it_was_known
     assert_eq!(server.requests(), 2);
 }
 
+#[tokio::test(start_paused = true)]
+async fn new_key_under_the_id_of_the_old_one_is_fetched() {
+    let old = SigningKey::new("same");
+    let server = Server::new(key_set(&[&old]));
+    let replica = Replica::start("http://127.0.0.1/keys", Arc::new(InProcess(Arc::clone(&server))), |_| {}).await;
+    replica.accepted(&old.token()).await;
+    for _ in 0..2 {
+        let new = SigningKey::new("same");
+        let token = new.token();
+        *server.answer.lock() = key_set(&[&new]);
+        assert_eq!(replica.call(&token).expect_err("not fetched yet").code(), Code::Unavailable);
+        tokio::time::sleep(MIN_INTERVAL).await;
+        assert_eq!(replica.accepted(&token).await, "user:worker");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn restart_uses_the_stored_keys_up_to_their_age_limit() {
+    let (dir, key) = (tempfile::tempdir().expect("a directory"), SigningKey::new("one"));
+    let server = Server::new(key_set(&[&key]));
+    let start = |url| Replica::start_in(Some(dir.path()), url, Arc::new(InProcess(Arc::clone(&server))), |_| {});
+    let first = start("http://127.0.0.1/keys").await;
+    first.accepted(&key.token()).await;
+    tokio::time::sleep(MIN_INTERVAL).await;
+    *server.answer.lock() = Answer::Never;
+
+    let restarted = start("http://127.0.0.1/keys").await;
+    assert_eq!(restarted.call(&key.token()).expect("the keys were stored"), "user:worker");
+    start("http://127.0.0.1/other").await.call(&key.token()).expect_err("they are those of another URL");
+
+    let (shared, now) = (&restarted.access.0, restarted.access.now());
+    let issuers = &shared.settings.jwt;
+    let text_at = |now| KeySets::new(issuers, Some(dir.path()), now).text(0);
+    assert!(text_at(now + stored::MAX_AGE - 600).is_some() && text_at(now + stored::MAX_AGE + 600).is_none());
+    shared.key_sets.check_restart(issuers, now).expect("the keys are fresh");
+    shared.key_sets.check_restart(issuers, now + stored::MAX_AGE - 600).expect_err("they expire during the restart");
+
+    std::fs::write(KeyFile::new(dir.path(), &issuers[0]).path(), "{").expect("written");
+    assert!(text_at(now).is_none());
+    let error = shared.key_sets.check_restart(issuers, now).expect_err("the copy is damaged");
+    assert!(error.to_string().contains(ISSUER), "{error}");
+    shared.key_sets.check_restart(&[], now).expect("the issuer is being removed");
+}
+
 #[test]
 fn audiences_share_one_key_set_and_invented_keys_take_bounded_memory() {
     let section = "issuer = 'i'\naudience = 'a'\njwks = 'http://127.0.0.1/keys'";
     let first: JwtIssuer = toml::from_str(section).expect("a section");
-    let sets = KeySets::new(&[first.clone(), JwtIssuer { audience: "b".into(), ..first }]);
+    let sets = KeySets::new(&[first.clone(), JwtIssuer { audience: "b".into(), ..first }], None, 0);
     assert_eq!(sets.different.len(), 1);
     for number in 0..3 * MAX_UNKNOWN {
         let mut digest = [0; 32];

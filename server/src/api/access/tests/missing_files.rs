@@ -1,9 +1,10 @@
 //! A replica waits for a missing tokens file, and for no other file.
 
-use tokio_util::sync::CancellationToken;
-
 use super::*;
-use crate::api::access::{Access, Files, key_sets::KeySets};
+use crate::{
+    api::access::Access,
+    storage::reload::{Reloadable as _, Reloader},
+};
 
 fn client_settings(dir: &Path) -> ClientSecurity {
     let client = security(&Authority::new("prod"), dir).client.expect("settings for clients");
@@ -11,7 +12,7 @@ fn client_settings(dir: &Path) -> ClientSecurity {
 }
 
 async fn load(settings: ClientSecurity) -> anyhow::Result<Access> {
-    Access::load(settings, 1, SystemClock::shared(), &SystemDisk::shared(), Arc::new(TcpConnector)).await
+    Access::load(settings, 1, None, SystemClock::shared(), &SystemDisk::shared(), Arc::new(TcpConnector)).await
 }
 
 #[tokio::test]
@@ -23,9 +24,7 @@ async fn tokens_are_rejected_until_their_file_appears() -> anyhow::Result<()> {
     assert!(access.require_tokens_file().is_err());
 
     let reload = Arc::new(Notify::new());
-    let follower = access.clone();
-    let requests = Arc::clone(&reload);
-    tokio::spawn(async move { follower.follow_files(SystemDisk::shared(), requests, CancellationToken::new()).await });
+    tokio::spawn(access.clone().follow_files(Reloader::new(SystemDisk::shared(), Arc::clone(&reload))));
     let mut changes = access.0.current.subscribe();
 
     // The missing file must not delay a new policy, which may withdraw rights.
@@ -42,13 +41,27 @@ async fn tokens_are_rejected_until_their_file_appears() -> anyhow::Result<()> {
     access.require_tokens_file()
 }
 
-#[test]
-fn tokens_file_that_disappears_is_an_error() -> anyhow::Result<()> {
+#[tokio::test]
+async fn tokens_file_that_disappears_is_an_error_and_forbids_a_restart() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let settings = client_settings(dir.path());
-    let previous = Files::read(&settings, &KeySets::new(&[]), None)?;
+    let access = load(settings.clone()).await?;
+    Access::check_restart(&settings, Some(&access))?;
     fs::remove_file(dir.path().join("tokens.toml"))?;
-    assert!(Files::read(&settings, &KeySets::new(&[]), Some(&previous)).is_err());
+    assert!(access.read().iter().any(Result::is_err));
+    assert!(Access::check_restart(&settings, Some(&access)).is_err());
+    Ok(())
+}
+
+#[tokio::test]
+async fn error_does_not_show_a_token_that_was_pasted_into_a_file() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let settings = client_settings(dir.path());
+    for text in ["tnr_se-cr_et", "tnr_se-cr_et = 1", "tokens = \"tnr_se-cr_et\""] {
+        fs::write(dir.path().join("tokens.toml"), text)?;
+        let error = Access::check_restart(&settings, None).expect_err(text).to_string();
+        assert!(error.contains("tokens.toml") && !error.contains("cr_et"), "{error}");
+    }
     Ok(())
 }
 

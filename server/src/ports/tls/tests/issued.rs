@@ -83,9 +83,9 @@ fn every_damaged_revocation_list_is_refused() {
     let list: Vec<CertificateRevocationListDer<'_>> =
         pem::objects(authority.revoke(&[&revoked], 2100).as_bytes()).unwrap();
     let [authorities, revoked] = [&authority.pem, &revoked].map(|text| pem::objects(text.as_bytes()).unwrap());
-    let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
-    let read = |der: &[u8]| Revocations::read(der, Path::new("crl"), &authorities, Path::new("ca"), &algorithms);
-    assert!(read(&list[0]).unwrap().include_any(&revoked));
+    let settings = authority.settings("tenure://prod/member/1", TlsMode::Require);
+    let read = |der: &[u8]| Revocations::default().update(der, Path::new("crl"), &settings, &authorities);
+    assert!(read(&list[0]).unwrap().revocations.include_any(&revoked));
     for at in 0..list[0].len() {
         assert!(read(&list[0][..at]).is_err(), "cut at {at}");
         for bits in [0x01, 0x80, 0xff] {

@@ -2,6 +2,7 @@
 
 mod crowd;
 mod issued;
+mod rotation;
 
 use std::{fs, path::PathBuf, sync::Arc};
 
@@ -13,9 +14,17 @@ use rcgen::{
 use rustls::pki_types::pem::PemObject as _;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
-use crate::{base::clock::SystemClock, ports::net::Connector, storage::disk::SystemDisk};
+use crate::{
+    base::clock::SystemClock,
+    ports::net::Connector,
+    storage::{
+        disk::SystemDisk,
+        reload::{RELOAD_INTERVAL, Reloader},
+    },
+};
 
 fn new_key() -> KeyPair {
     KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()
@@ -110,6 +119,11 @@ pub(super) async fn try_load(settings: TlsSettings, role: TlsRole) -> Result<Por
     let disk = SystemDisk::shared();
     let loaded = PortTls::load(settings, None, role, SystemClock::shared(), &disk, None).await;
     loaded.map_err(|error| format!("{error:#}"))
+}
+
+/// Follows the files of a port until the result is dropped.
+pub(super) fn follow(tls: &PortTls) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(tokio::spawn(Reloader::new(SystemDisk::shared(), Arc::default()).follow(tls.clone())))
 }
 
 /// Connects to a replica in this process. Each connection is answered with the principal that the replica sees.
@@ -232,11 +246,7 @@ async fn new_files_count_for_new_connections_and_bad_ones_change_nothing() {
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let server = old.member(2, TlsMode::Require).await;
     let (of_old, of_new) = (old.member(1, TlsMode::Require).await, new.member(1, TlsMode::Require).await);
-    let closing = CancellationToken::new();
-    let following = tokio::spawn({
-        let (server, closing) = (server.clone(), closing.clone());
-        async move { server.follow_files(SystemDisk::shared(), Arc::default(), closing).await }
-    });
+    let _following = follow(&server);
     let follows = async |what: &str, so: &dyn Fn(&Files) -> bool| {
         for _ in 0..100 {
             if so(&server.current().files) {
@@ -263,6 +273,4 @@ async fn new_files_count_for_new_connections_and_bad_ones_change_nothing() {
     fs::write(&settings.cert, cert).unwrap();
     follows("the new files were not taken", &|files| *files != before).await;
     assert_eq!(seen(Some(&of_new), Some(&server), Some(2)).await, Ok("member 1".into()));
-    closing.cancel();
-    following.await.unwrap();
 }

@@ -24,7 +24,10 @@ fn issuer(key: &KeyPair) -> Issuers {
         prefix: "k8s:".into(),
     };
     let keys = vec![Key { id: Some("one".into()), algorithms: vec![Algorithm::ES256], public: decoding }];
-    Issuers { issuers: vec![Issuer { settings, keys, has_warned: AtomicBool::default() }], ..Issuers::default() }
+    Issuers {
+        issuers: vec![Issuer { settings, keys, has_key_set: true, has_warned: AtomicBool::default() }],
+        ..Issuers::default()
+    }
 }
 
 fn signed(key: &KeyPair, kid: &str, change: impl Fn(&mut Value)) -> String {

@@ -1,0 +1,141 @@
+//! The policy, the tokens and the keys of issuers: read from files, checked, and replaced one by one.
+
+use std::{path::Path, sync::Arc};
+
+use super::{Access, TOKEN_PREFIX, jwt::Issuers, key_sets::KeySets, policy::Policy, tokens::Tokens};
+use crate::{
+    config::{ClientSecurity, KeySetSource},
+    storage::reload::{Fault, FileError, InFile as _, Reloadable, read_with},
+};
+
+/// The contents of the files, with what they mean.
+#[derive(Debug)]
+pub(super) struct Loaded {
+    pub(super) files: Files,
+    pub(super) policy: Policy,
+    pub(super) tokens: Tokens,
+    pub(super) issuers: Issuers,
+}
+
+/// The contents of the files.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Files {
+    policy: Option<Arc<str>>,
+    /// `None`: no tokens file is configured, or it has not existed since the replica started.
+    pub(super) tokens: Option<Arc<str>>,
+    /// The key sets of the issuers. `None`: it has not been fetched yet.
+    pub(super) key_sets: Vec<Option<Arc<str>>>,
+}
+
+// Files may have secrets by mistake.
+impl std::fmt::Debug for Files {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Files").finish_non_exhaustive()
+    }
+}
+
+/// The content of one file.
+#[derive(PartialEq)]
+pub(crate) enum Part {
+    Policy(Arc<str>),
+    Tokens(Option<Arc<str>>),
+    /// The key set of the issuer with this index.
+    KeySet(usize, Arc<str>),
+}
+
+/// Reads each file. Where certificates admit clients, the tokens file may be missing until it has been read once. That
+/// admits nobody, whereas a missing policy would allow everything.
+fn read_parts(settings: &ClientSecurity, has_tokens: bool) -> Vec<Result<Part, FileError>> {
+    let read = |file: &Path| read_with(tenure_text::file::read, file).map(Arc::from);
+    let policy = settings.policy.iter().map(|file| read(file).map(Part::Policy));
+    let tokens = settings.tokens.iter().map(|file| match read(file) {
+        Err(error) if error.fault == Fault::Missing && settings.tls.is_some() && !has_tokens => Ok(Part::Tokens(None)),
+        text => text.map(Some).map(Part::Tokens),
+    });
+    let key_sets = settings.jwt.iter().enumerate().filter_map(|(index, issuer)| {
+        let KeySetSource::File(file) = &issuer.jwks else { return None };
+        let bytes = read_with(tenure_text::file::bytes, file);
+        Some(bytes.map(|bytes| Part::KeySet(index, tenure_text::file::text(&bytes).into())))
+    });
+    policy.chain(tokens).chain(key_sets).collect()
+}
+
+impl Files {
+    /// Reads all files. `has_tokens` is true if the replica has read a tokens file before.
+    pub(super) fn read(settings: &ClientSecurity, has_tokens: bool) -> Result<Self, FileError> {
+        let none = Self { policy: None, tokens: None, key_sets: vec![None; settings.jwt.len()] };
+        read_parts(settings, has_tokens).into_iter().try_fold(none, |files, part| Ok(files.with(&part?)))
+    }
+
+    fn with(mut self, part: &Part) -> Self {
+        match part {
+            Part::Policy(text) => self.policy = Some(Arc::clone(text)),
+            Part::Tokens(text) => self.tokens.clone_from(text),
+            Part::KeySet(index, text) => self.key_sets[*index] = Some(Arc::clone(text)),
+        }
+        self
+    }
+
+    /// Returns the same files with the key sets that were fetched last.
+    pub(super) fn with_fetched(mut self, fetched: &KeySets) -> Self {
+        for (index, key_set) in self.key_sets.iter_mut().enumerate() {
+            *key_set = fetched.text(index).or(key_set.take());
+        }
+        self
+    }
+
+    pub(super) fn load(self, settings: &ClientSecurity) -> Result<Loaded, FileError> {
+        let policy = match (&settings.policy, &self.policy) {
+            (Some(file), Some(text)) => Policy::parse(text, file).in_file(file).map_err(without_tokens)?,
+            _ => Policy::everything(),
+        };
+        let tokens = match (&settings.tokens, &self.tokens) {
+            (Some(file), Some(text)) => Tokens::parse(text, file).in_file(file).map_err(without_tokens)?,
+            _ => Tokens::default(),
+        };
+        let issuers = Issuers::new(settings.jwt.iter().zip(self.key_sets.iter().map(Option::as_deref)))?;
+        Ok(Loaded { files: self, policy, tokens, issuers })
+    }
+}
+
+/// Removes tokens that were pasted into a file by mistake from an error, which everybody who may read the cluster's
+/// status gets to see.
+fn without_tokens(mut error: FileError) -> FileError {
+    let is_of_token = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    let mut pieces = error.message.split(TOKEN_PREFIX);
+    let mut message = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let rest = piece.trim_start_matches(is_of_token);
+        message.extend([TOKEN_PREFIX, if rest.len() < piece.len() { "..." } else { "" }, rest]);
+    }
+    error.message = message;
+    error
+}
+
+impl Access {
+    /// Puts changed files into use. Blocking.
+    pub(super) fn change_files(&self, change: impl FnOnce(Files) -> Files) -> Result<(), FileError> {
+        let _only_one = self.0.changing.lock();
+        let present = self.loaded();
+        let files = change(present.files.clone());
+        if files != present.files {
+            let loaded = files.load(&self.0.settings)?;
+            loaded.issuers.warn_of_useless_key_sets();
+            tracing::info!(policy = loaded.policy.digest, "took new files for the access of clients");
+            self.0.current.send_replace(Arc::new(loaded));
+        }
+        Ok(())
+    }
+}
+
+impl Reloadable for Access {
+    type Part = Part;
+
+    fn read(&self) -> Vec<Result<Part, FileError>> {
+        read_parts(&self.0.settings, self.loaded().files.tokens.is_some())
+    }
+
+    fn apply(&self, part: &Part) -> Result<(), FileError> {
+        self.change_files(|files| files.with(part))
+    }
+}

@@ -1,0 +1,50 @@
+//! Asks the members which files they have rejected, and whether they could start again.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tenure_proto::peer::v1::{CheckFilesRequest, FileReport};
+
+use super::{Members, Survey};
+
+/// The time that a member has to read and check its files, where replicas are near each other.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Members {
+    /// Asks all members for their versions and for the state of their files.
+    pub(crate) async fn survey_with_files(&self) -> Survey {
+        let mut survey = self.survey().await;
+        let nodes = self.consensus.leadership().current().nodes.clone();
+        let answers = survey.0.iter_mut().filter_map(|(id, answer)| Some((*id, nodes.get(id)?, answer.as_mut().ok()?)));
+        let asking = answers.filter(|(.., answer)| answer.checks_files).map(|(id, member, answer)| async move {
+            let mut peer = self.peers.dial(id, &member.node);
+            let report =
+                tokio::time::timeout(self.peers.patience(REPORT_TIMEOUT), peer.check_files(CheckFilesRequest {}));
+            answer.files = match report.await {
+                Ok(Ok(report)) => report.into_inner(),
+                _ => FileReport { restart_problem: "it did not report on its files".into(), ..FileReport::default() },
+            };
+        });
+        join_all(asking).await;
+        survey
+    }
+}
+
+impl Survey {
+    /// Returns a sentence for each rejected file, and for each other member that should not be restarted.
+    pub(crate) fn file_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (id, answer) in &self.0 {
+            let Ok(FileReport { rejected, restart_problem }) = answer.as_ref().map(|it| &it.files) else { continue };
+            warnings.extend(
+                rejected
+                    .iter()
+                    .map(|why| format!("node {id} rejected a changed file, and uses the previous one: {why}")),
+            );
+            if rejected.is_empty() && !restart_problem.is_empty() {
+                warnings.push(format!("node {id} is not safe to restart: {restart_problem}"));
+            }
+        }
+        warnings
+    }
+}

@@ -1,0 +1,123 @@
+//! A CA or an intermediate is replaced while a revocation list is in place.
+
+use super::*;
+use crate::storage::reload::{Fault, Reloadable as _};
+
+/// A replica, and a member with a revoked certificate.
+struct Port {
+    tls: PortTls,
+    revoked: PortTls,
+    /// The list that revokes that member.
+    list: String,
+}
+
+impl Port {
+    /// `signer` issues the certificates and the list, and `root` is trusted.
+    async fn start(root: &Authority, signer: &Authority) -> Self {
+        let stolen = settings(root, signer, 1);
+        let list = signer.revoke(&[&fs::read_to_string(&stolen.cert).unwrap()], 2100);
+        let own = TlsSettings { crl: Some(root.file("ca.crl", &list)), ..settings(root, signer, 2) };
+        Self { tls: load(own, TlsRole::Peer(2)).await, revoked: load(stolen, TlsRole::Peer(1)).await, list }
+    }
+
+    /// Reloads all files, and returns the faults of those that were rejected.
+    fn reload(&self) -> Vec<Fault> {
+        let results = self.tls.read().into_iter().map(|part| self.tls.apply(&part?));
+        results.filter_map(Result::err).map(|error| error.fault).collect()
+    }
+
+    fn put_lists(&self, lists: &[&str]) -> Vec<Fault> {
+        fs::write(self.tls.0.settings.crl.as_ref().unwrap(), lists.concat()).unwrap();
+        self.reload()
+    }
+
+    fn put_certificate_of(&self, signer: &Authority) -> Vec<Fault> {
+        let (cert, key) = signer.sign("tenure://prod/member/2", true);
+        fs::write(&self.tls.0.settings.cert, cert + &signer.pem).unwrap();
+        fs::write(&self.tls.0.settings.key, key).unwrap();
+        self.reload()
+    }
+
+    fn put_authorities(&self, authorities: &[&Authority]) -> Vec<Fault> {
+        fs::write(&self.tls.0.settings.ca, String::from_iter(authorities.iter().map(|it| &*it.pem))).unwrap();
+        self.reload()
+    }
+
+    async fn restart(&mut self) {
+        self.tls = load(self.tls.0.settings.clone(), TlsRole::Peer(2)).await;
+    }
+
+    async fn admits(&self, member: &PortTls) -> bool {
+        seen(Some(member), Some(&self.tls), Some(2)).await.is_ok()
+    }
+}
+
+fn settings(root: &Authority, signer: &Authority, id: u64) -> TlsSettings {
+    let settings = signer.settings(&format!("tenure://prod/member/{id}"), TlsMode::Require);
+    fs::write(&settings.cert, fs::read_to_string(&settings.cert).unwrap() + &signer.pem).unwrap();
+    TlsSettings { ca: root.file(&format!("ca-{id}.pem"), &root.pem), ..settings }
+}
+
+fn intermediate_of(root: &Authority, name: &str) -> Authority {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let key = new_key();
+    let pem = params.signed_by(&key, &root.issuer).unwrap().pem();
+    Authority { dir: tempfile::tempdir().unwrap(), pem, issuer: Issuer::new(params, key) }
+}
+
+#[tokio::test]
+async fn list_of_a_removed_ca_blocks_neither_the_removal_nor_a_restart() {
+    let (old, new) = (Authority::new("prod"), Authority::new("prod"));
+    let mut port = Port::start(&old, &old).await;
+    let both = old.file("both.pem", &format!("{}{}", old.pem, new.pem));
+    let of_old = load(TlsSettings { ca: both, ..settings(&old, &old, 3) }, TlsRole::Peer(3)).await;
+    assert_eq!(port.put_authorities(&[&old, &new]), []);
+    assert_eq!(port.put_certificate_of(&new), []);
+    assert!(port.admits(&of_old).await);
+    assert_eq!(port.put_authorities(&[&new]), []);
+    assert!(!port.admits(&of_old).await);
+
+    port.restart().await;
+    assert!(port.tls.current().warnings().concat().contains("that no authority in"));
+    assert_eq!(port.tls.next_revocation_list_at(), None, "nobody renews that list");
+    assert_eq!(port.put_lists(&[&port.list, &new.revoke(&[], 2100)]), []);
+    assert_eq!(port.put_lists(&[&new.revoke(&[], 2100)]), []);
+    assert_eq!(port.tls.current().warnings().concat(), "");
+}
+
+#[tokio::test]
+async fn revocations_outlast_the_intermediate_that_the_replica_used() {
+    let root = Authority::new("root");
+    let (old, new) = (intermediate_of(&root, "old"), intermediate_of(&root, "new"));
+    let mut port = Port::start(&root, &old).await;
+    let other = settings(&root, &old, 3);
+    let other_pem = fs::read_to_string(&other.cert).unwrap();
+    let other = load(other, TlsRole::Peer(3)).await;
+    assert_eq!(port.put_certificate_of(&new), []);
+    assert!(port.admits(&other).await && !port.admits(&port.revoked).await);
+
+    assert_eq!(port.put_lists(&[&new.revoke(&[], 2100)]), [Fault::Incomplete]);
+    assert!(!port.admits(&port.revoked).await);
+
+    let stolen_pem = fs::read_to_string(&port.revoked.0.settings.cert).unwrap();
+    assert_eq!(port.put_lists(&[&new.revoke(&[], 2100), &old.revoke(&[&stolen_pem, &other_pem], 2100)]), []);
+    assert!(!port.admits(&other).await);
+    port.restart().await;
+    assert!(!port.admits(&other).await && !port.admits(&port.revoked).await);
+    assert_eq!(port.reload(), []);
+}
+
+#[tokio::test]
+async fn list_of_the_new_ca_alone_is_reported_until_the_old_ca_is_removed() {
+    let (old, new) = (Authority::new("prod"), Authority::new("prod"));
+    let port = Port::start(&old, &old).await;
+    assert_eq!(port.put_lists(&[&new.revoke(&[], 2100)]), [Fault::Untrusted]);
+    assert!(!port.admits(&port.revoked).await);
+    assert_eq!(port.put_authorities(&[&old, &new]), [Fault::Incomplete]);
+    assert!(!port.admits(&port.revoked).await);
+    assert_eq!(port.put_certificate_of(&new), [Fault::Incomplete]);
+    assert_eq!(port.put_authorities(&[&new]), []);
+}
