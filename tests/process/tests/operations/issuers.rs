@@ -57,10 +57,11 @@ async fn key_without_an_algorithm_verifies_the_tokens_of_each_section_of_its_iss
 async fn shared_issuer_without_a_policy_is_warned_of() -> anyhow::Result<()> {
     let issuer = "[[security.client.jwt]]\nissuer = 'https://token.actions.githubusercontent.com'\naudience = 'tenure'
         jwks = 'DIR/keys.json'";
-    for (policy, is_warned) in [("", true), ("[security.client]\npolicy = '/dev/null'", false)] {
+    for (policy, is_warned) in [("", true), ("[security.client]\npolicy = 'DIR/policy.toml'", false)] {
         let cluster = secured("shared-issuer", 1, &format!("{policy}\n{issuer}")).await?;
         let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": "A".repeat(43) }] });
         fs::write(cluster.dir().join("keys.json"), keys.to_string())?;
+        fs::write(cluster.dir().join("policy.toml"), crate::rejected_files::POLICY)?;
         let checked = tenured(&cluster, "check-config --config node-1.toml", 0).await?;
         anyhow::ensure!(checked.err.contains("every customer of this issuer") == is_warned, "{checked:?}");
         cluster.passed()?;

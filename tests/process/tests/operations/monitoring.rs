@@ -131,7 +131,7 @@ async fn alert_names_a_rejected_file_whatever_its_name() -> anyhow::Result<()> {
     let mut cluster =
         crate::openssl::secured("alert-file", 1, &format!("client = {{ policy = 'DIR/{name}' }}")).await?;
     let policy = cluster.dir().join(name);
-    fs::write(&policy, "")?;
+    fs::write(&policy, crate::rejected_files::POLICY)?;
     cluster.replicas[0].spawn()?;
     cluster.replicas[0].log_with("recovered").await?;
     let prometheus = Prometheus::scraping(&[cluster.replicas[0].http.addr()])?;

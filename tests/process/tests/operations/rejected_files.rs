@@ -11,7 +11,8 @@ use crate::{
     operator::{metric, run, says, tenure},
 };
 
-const POLICY: &str = "role = [{ name = 'all', allow = [{ namespaces = ['*'], verbs = ['*'] }, { cluster = ['*'] }] }]
+pub(crate) const POLICY: &str =
+    "role = [{ name = 'all', allow = [{ namespaces = ['*'], verbs = ['*'] }, { cluster = ['*'] }] }]
 grant = [{ role = 'all', to = ['*'] }]";
 const CHECK: &str = "cluster upgrade --check";
 

@@ -36,11 +36,12 @@ const TESTED: [&str; 11] = [
 ];
 
 /// Code that looks like a parser, but reads nothing that this build prints or stores.
-const OTHER_INPUTS: [&str; 21] = [
+const OTHER_INPUTS: [&str; 22] = [
     // Only 0.1.5 reports a missing tokens file in these words.
     r#"*"$directory"*": it does not exist;"*"#,
     // The system, and the scripts' own arguments and files.
     "read -r uptime _ </proc/uptime",
+    r#"[ ! -e "$config" ]"#,
     r#"*" $2 "*) return 0 ;; *) return 1"#,
     r#"changed: $*""#,
     r#"*) reject "pod "#,
