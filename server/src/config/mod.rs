@@ -52,7 +52,7 @@ pub struct Settings {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Additions {
     /// The file that the settings were read from.
-    pub(crate) file: Option<PathBuf>,
+    pub(crate) file: Option<ConfigFile>,
     /// The address to bind for the failover port. `None`: the replica has no such port.
     pub(crate) failover: Option<String>,
     /// `None`: nobody may speak for others.
@@ -65,6 +65,14 @@ pub(crate) struct Additions {
     pub(crate) rejects_standbys: bool,
     /// The largest number of connections to each of the ports `client` and `kube`. `None`: it follows the memory.
     pub(crate) connections: Option<u64>,
+}
+
+/// The file that a replica was started with.
+#[derive(Clone, Debug)]
+pub(crate) struct ConfigFile {
+    pub(crate) path: PathBuf,
+    /// The data directory that the file named then. `--data-dir` may have overridden it.
+    pub(crate) data_dir: PathBuf,
 }
 
 /// The largest value of `limits.connections`. The limits on the calls and watches of a replica are made for it.

@@ -81,8 +81,29 @@ pub(crate) trait InFile<T> {
 
 impl<T, E: Into<anyhow::Error>> InFile<T> for Result<T, E> {
     fn in_file(self, file: &Path) -> Result<T, FileError> {
-        self.map_err(|error| FileError::new(file, Fault::Invalid, format!("{:#}", error.into())))
+        self.map_err(|error| FileError::new(file, Fault::Invalid, without_secrets(&format!("{:#}", error.into()))))
     }
+}
+
+/// Shortens the words of an error that may be a token or a key. Parsers quote what was pasted into a file by mistake,
+/// and everybody who may read the cluster's status sees the error.
+pub(crate) fn without_secrets(message: &str) -> String {
+    const SECRET_CHARS: usize = 32;
+    let is_of_secret = |c: char| c.is_ascii_alphanumeric() || "-_+=".contains(c);
+    let mut shortened = String::new();
+    let mut is_in_path = false;
+    for piece in message.split_inclusive(|c| !is_of_secret(c)) {
+        let word = piece.trim_end_matches(|c| !is_of_secret(c));
+        let separator = &piece[word.len()..];
+        if word.len() >= SECRET_CHARS && !is_in_path {
+            shortened.extend([&word[..4], "...", separator]);
+        } else {
+            shortened.push_str(piece);
+        }
+        // Absolute paths stay whole.
+        is_in_path = separator == "/" && word.is_empty() || is_in_path && ["/", "."].contains(&separator);
+    }
+    shortened
 }
 
 /// Reads a file with one of the functions of `tenure_text::file`.
@@ -210,6 +231,15 @@ mod tests {
             self.in_use.lock()[*index] = text.parse().in_file(Path::new("numbers"))?;
             Ok(())
         }
+    }
+
+    #[test]
+    fn long_words_are_shortened_except_in_paths() {
+        let long = "tnr_0123456789-0123456789_0123456789";
+        assert_eq!(
+            without_secrets(&format!("/a/{long}.toml, `{long}`: \"ü.{long}")),
+            format!("/a/{long}.toml, `tnr_...`: \"ü.tnr_...")
+        );
     }
 
     #[test]

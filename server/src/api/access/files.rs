@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use super::{Access, TOKEN_PREFIX, jwt::Issuers, key_sets::KeySets, policy::Policy, tokens::Tokens};
+use super::{Access, jwt::Issuers, key_sets::KeySets, policy::Policy, tokens::Tokens};
 use crate::{
     config::{ClientSecurity, KeySetSource},
     storage::reload::{Fault, FileError, InFile as _, Reloadable, read_with},
@@ -86,30 +86,16 @@ impl Files {
 
     pub(super) fn load(self, settings: &ClientSecurity) -> Result<Loaded, FileError> {
         let policy = match (&settings.policy, &self.policy) {
-            (Some(file), Some(text)) => Policy::parse(text, file).in_file(file).map_err(without_tokens)?,
+            (Some(file), Some(text)) => Policy::parse(text, file).in_file(file)?,
             _ => Policy::everything(),
         };
         let tokens = match (&settings.tokens, &self.tokens) {
-            (Some(file), Some(text)) => Tokens::parse(text, file).in_file(file).map_err(without_tokens)?,
+            (Some(file), Some(text)) => Tokens::parse(text, file).in_file(file)?,
             _ => Tokens::default(),
         };
         let issuers = Issuers::new(settings.jwt.iter().zip(self.key_sets.iter().map(Option::as_deref)))?;
         Ok(Loaded { files: self, policy, tokens, issuers })
     }
-}
-
-/// Removes tokens that were pasted into a file by mistake from an error, which everybody who may read the cluster's
-/// status gets to see.
-fn without_tokens(mut error: FileError) -> FileError {
-    let is_of_token = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-    let mut pieces = error.message.split(TOKEN_PREFIX);
-    let mut message = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
-        let rest = piece.trim_start_matches(is_of_token);
-        message.extend([TOKEN_PREFIX, if rest.len() < piece.len() { "..." } else { "" }, rest]);
-    }
-    error.message = message;
-    error
 }
 
 impl Access {

@@ -273,9 +273,8 @@ impl Permissions {
     pub(crate) fn check_audit(&self) -> Result<(), Status> {
         let audit = self.0.as_ref().and_then(|caller| caller.access.0.audit.as_ref());
         if audit.is_some_and(Audit::must_refuse) {
-            return Err(
-                reasons::OVERLOADED.status("not applied: the audit of this replica has no room, and must be complete")
-            );
+            return Err(reasons::OVERLOADED
+                .status("not applied: this replica cannot write its audit log, which must be complete"));
         }
         Ok(())
     }

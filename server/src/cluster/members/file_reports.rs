@@ -31,7 +31,7 @@ impl Members {
 }
 
 impl Survey {
-    /// Returns a sentence for each rejected file, and for each other member that should not be restarted.
+    /// Returns a sentence for each rejected file, and for each other reason not to restart a member.
     pub(crate) fn file_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (id, answer) in &self.0 {
@@ -41,7 +41,7 @@ impl Survey {
                     .iter()
                     .map(|why| format!("node {id} rejected a changed file, and uses the previous one: {why}")),
             );
-            if rejected.is_empty() && !restart_problem.is_empty() {
+            if !restart_problem.is_empty() && !rejected.iter().any(|why| restart_problem.contains(why)) {
                 warnings.push(format!("node {id} is not safe to restart: {restart_problem}"));
             }
         }

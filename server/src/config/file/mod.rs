@@ -203,7 +203,8 @@ impl Settings {
             message: format!("cannot read the configuration: {error}"),
         })?;
         let mut settings = Self::parse(&text, file)?;
-        settings.additions.file = Some(file.to_owned());
+        settings.additions.file =
+            Some(super::ConfigFile { path: file.to_owned(), data_dir: settings.config.data_dir.clone() });
         Ok(settings)
     }
 

@@ -240,8 +240,8 @@ impl Material {
         let Some(crl) = &self.settings.crl else { return warnings };
         if self.revocations.has_list_of_unknown_signer() {
             warnings.push(format!(
-                "{} has a revocation list that no authority in {} has signed: what it revokes stays revoked, and you \
-                 can remove it once its CA admits nobody",
+                "{} has or had a revocation list that no authority in {} has signed: it stays in force, and must stay \
+                 in the file for as long as its CA admits anyone",
                 crl.display(),
                 self.settings.ca.display()
             ));

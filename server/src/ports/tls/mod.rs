@@ -27,6 +27,7 @@ mod x509;
 
 use std::{
     io,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -191,6 +192,10 @@ impl PortTls {
         let settings = &self.0.settings;
         let wrong = settings.crl.as_ref().filter(|_| self.current().revocations.has_only_lists_of_unknown_signers());
         wrong.map_or(Ok(()), |file| Err(revocation::unknown_signer(file, settings)))
+    }
+
+    pub(crate) fn revocation_file(&self) -> Option<&PathBuf> {
+        self.0.settings.crl.as_ref()
     }
 
     /// Returns a reason for which the other side of a new connection rejects the present certificate.

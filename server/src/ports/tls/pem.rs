@@ -12,11 +12,16 @@ use tenure_text::file::tidy_pem;
 use super::x509;
 
 /// Reads all objects of one kind from a file. A file in DER has one.
-pub(super) fn objects<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> Result<Vec<T>, Error> {
+pub(super) fn objects<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> anyhow::Result<Vec<T>> {
     if x509::Signed::read(bytes).is_some() {
         return Ok(vec![bytes.to_vec().into()]);
     }
-    T::pem_slice_iter(tidy_pem(bytes).as_bytes()).collect()
+    // The parser's errors quote the file, which may have a private key.
+    T::pem_slice_iter(tidy_pem(bytes).as_bytes()).collect::<Result<_, _>>().map_err(|error| match error {
+        Error::MissingSectionEnd { .. } => anyhow::anyhow!("a BEGIN line has no matching END line"),
+        Error::IllegalSectionStart { .. } => anyhow::anyhow!("a BEGIN line is malformed"),
+        _ => anyhow::anyhow!("the text between a BEGIN and an END line is damaged"),
+    })
 }
 
 /// Reads the certificates of a file, which has at least one.

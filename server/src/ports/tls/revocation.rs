@@ -44,11 +44,32 @@ struct KnownList {
     /// The time at which its authority was to publish the next one, in seconds since 1970.
     next_update: Option<u64>,
     is_empty: bool,
-    /// The CA that has signed it, if that is known and still trusted.
-    signer: Option<CertificateDer<'static>>,
+    signer: Signer,
+}
+
+/// What this process knows about the CA that has signed a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Signer {
+    Trusted(CertificateDer<'static>),
+    /// It was trusted, and admits nobody now.
+    Removed,
+    /// It was removed before the start, or it is an intermediate that only clients present.
+    Unknown,
 }
 
 impl KnownList {
+    fn trusted_signer(&self) -> Option<&CertificateDer<'static>> {
+        if let Signer::Trusted(signer) = &self.signer { Some(signer) } else { None }
+    }
+
+    /// Tells whether this list takes the place of an earlier one.
+    fn replaces(&self, earlier: &Self) -> bool {
+        match earlier.trusted_signer() {
+            Some(signer) => self.is_signed_by(signer),
+            None => List::read(&self.der).map(|list| list.issuer) == List::read(&earlier.der).map(|list| list.issuer),
+        }
+    }
+
     fn is_signed_by(&self, authority: &CertificateDer<'_>) -> bool {
         let list_and_authority = List::read(&self.der).zip(Certificate::read(authority));
         list_and_authority.is_some_and(|(list, authority)| authority.has_signed(list.issuer, &list.signed))
@@ -88,7 +109,12 @@ impl Revocations {
         };
         let with_signer = |list: &KnownList| {
             let signer = authorities.iter().find(|authority| list.is_signed_by(authority));
-            KnownList { signer: signer.or(list.signer.as_ref().filter(is_intermediate)).cloned(), ..list.clone() }
+            let signer = match signer.or(list.trusted_signer().filter(is_intermediate)) {
+                Some(signer) => Signer::Trusted(signer.clone()),
+                None if list.signer == Signer::Unknown => Signer::Unknown,
+                None => Signer::Removed,
+            };
+            KnownList { signer, ..list.clone() }
         };
         Self { lists: self.lists.iter().map(with_signer).collect(), serials: Arc::clone(&self.serials) }
     }
@@ -96,7 +122,7 @@ impl Revocations {
     /// Decides what a changed file puts into force in place of these lists.
     ///
     /// # Errors
-    /// The file is damaged, or it adds a list that no trusted CA has signed. It is then probably the wrong file.
+    /// The file is damaged, or has only new lists that no trusted CA has signed. It is then probably the wrong file.
     pub(super) fn update(
         &self,
         bytes: &[u8],
@@ -105,17 +131,23 @@ impl Revocations {
         authorities: &[CertificateDer<'static>],
     ) -> Result<Update, FileError> {
         let mut lists = read_lists(bytes, file).in_file(file)?;
-        let signers = || authorities.iter().chain(self.lists.iter().filter_map(|list| list.signer.as_ref()));
+        let signers = || authorities.iter().chain(self.lists.iter().filter_map(KnownList::trusted_signer));
+        let mut has_valid_list = false;
         for list in &mut lists {
-            list.signer = signers().find(|signer| list.is_signed_by(signer)).cloned();
-            if list.signer.is_none() && !self.lists.iter().any(|present| present.der == list.der) {
-                return Err(unknown_signer(file, settings));
-            }
+            let present = self.lists.iter().find(|present| present.der == list.der);
+            let trusted = signers().find(|signer| list.is_signed_by(signer)).cloned().map(Signer::Trusted);
+            has_valid_list |= present.is_some() || trusted.is_some();
+            list.signer = trusted.or(present.map(|present| present.signer.clone())).unwrap_or(Signer::Unknown);
         }
-        let has_no_successor = |signer: &CertificateDer<'static>| !lists.iter().any(|list| list.is_signed_by(signer));
-        let is_omitted = |list: &&KnownList| !list.is_empty && list.signer.as_ref().is_some_and(has_no_successor);
+        if !has_valid_list {
+            return Err(unknown_signer(file, settings));
+        }
+        let is_omitted = |earlier: &&KnownList| {
+            !earlier.is_empty && earlier.signer != Signer::Removed && !lists.iter().any(|list| list.replaces(earlier))
+        };
         let omitted: Vec<_> = self.lists.iter().filter(is_omitted).cloned().collect();
-        let omission = (!omitted.is_empty()).then(|| {
+        // The list of an unknown signer is not reported: that CA may be gone, and then nothing would end the report.
+        let omission = omitted.iter().any(|list| list.trusted_signer().is_some()).then(|| {
             let message = format!(
                 "{} lacks the revocation list of a CA that is still trusted, so a restart would admit the certificates \
                  that this CA has revoked: append its list to the file",
@@ -132,16 +164,16 @@ impl Revocations {
     }
 
     pub(super) fn has_list_of_unknown_signer(&self) -> bool {
-        self.lists.iter().any(|list| list.signer.is_none())
+        self.lists.iter().any(|list| list.trusted_signer().is_none())
     }
 
     pub(super) fn has_only_lists_of_unknown_signers(&self) -> bool {
-        !self.lists.is_empty() && self.lists.iter().all(|list| list.signer.is_none())
+        !self.lists.is_empty() && self.lists.iter().all(|list| list.trusted_signer().is_none())
     }
 
     /// Returns the first time at which a trusted CA was to publish a new list, in seconds since 1970.
     pub(super) fn next_update(&self) -> Option<u64> {
-        self.lists.iter().filter(|list| list.signer.is_some()).filter_map(|list| list.next_update).min()
+        self.lists.iter().filter(|list| list.trusted_signer().is_some()).filter_map(|list| list.next_update).min()
     }
 
     /// Tells whether any of these certificates is revoked. They are a certificate and those between it and its
@@ -172,7 +204,7 @@ fn read_lists(bytes: &[u8], file: &Path) -> anyhow::Result<Vec<KnownList>> {
         let list = List::read(der).context("it is damaged, or no revocation list").and_then(List::checked);
         let list = list.with_context(|| format!("{file} has a revocation list that cannot be used"))?;
         let is_empty = list.serials.is_empty();
-        Ok(KnownList { der: der.as_ref().into(), next_update: list.next_update, is_empty, signer: None })
+        Ok(KnownList { der: der.as_ref().into(), next_update: list.next_update, is_empty, signer: Signer::Unknown })
     };
     lists.iter().map(known).collect()
 }

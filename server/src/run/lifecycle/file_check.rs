@@ -12,10 +12,10 @@ use crate::{
     api::{access::Access, peer_port::CheckFiles},
     base::clock::Clock,
     cluster::consensus::LeadershipWatch,
-    config::{Config, Settings},
+    config::{Config, ConfigFile, Settings},
     storage::{
         disk::{SharedDisk, run_blocking},
-        reload::RejectedFiles,
+        reload::{RejectedFiles, without_secrets},
     },
 };
 
@@ -58,14 +58,9 @@ impl Replica {
 
 impl FileCheck {
     async fn report(self: Arc<Self>) -> FileReport {
-        let bounded = |text: String| text.chars().take(MAX_MESSAGE_CHARS).collect::<String>();
-        let rejected: Vec<_> = self.rejected.list().into_iter().map(|error| bounded(error.message)).collect();
-        // A start accepts some files that a reload rejects, but would lose revocations or tokens with them.
-        let problem = match rejected.first() {
-            Some(first) => Some(first.clone()),
-            None => self.restart_problem().await,
-        };
-        FileReport { rejected, restart_problem: problem.map(bounded).unwrap_or_default() }
+        let public = |text: String| without_secrets(&text).chars().take(MAX_MESSAGE_CHARS).collect::<String>();
+        let rejected = self.rejected.list().into_iter().map(|error| public(error.message)).collect();
+        FileReport { rejected, restart_problem: self.restart_problem().await.map(public).unwrap_or_default() }
     }
 
     async fn restart_problem(self: Arc<Self>) -> Option<String> {
@@ -90,7 +85,9 @@ impl FileCheck {
 
     async fn rehearse(&self) -> anyhow::Result<()> {
         let file = self.extras.config_file.clone();
-        let settings = run_blocking(&*self.disk, move || file.map_or(Ok(None), |file| next_settings(&file))).await??;
+        let data_dir = self.config.data_dir.clone();
+        let reading = run_blocking(&*self.disk, move || file.map_or(Ok(None), |file| next_settings(&file, &data_dir)));
+        let settings = reading.await??;
         let (config, front_proxy) = match settings {
             Some(settings) => (settings.config, settings.additions.front_proxy),
             None => (self.config.clone(), self.extras.front_proxy.clone()),
@@ -100,7 +97,12 @@ impl FileCheck {
         let extras = Extras { front_proxy, ..Extras::default() };
         let has_kube = extras.front_proxy.is_some();
         let certificates = Certificates::load(&config, &extras, has_kube, &self.clock, &self.disk, None).await?;
+        let rejected = self.rejected.list();
         for tls in certificates.different() {
+            // A start accepts some revocation lists that a reload rejects, and would lose revocations with them.
+            if let Some(error) = rejected.iter().find(|error| tls.revocation_file() == Some(&error.file)) {
+                anyhow::bail!("{}: {error}", tls.section());
+            }
             self.leadership.current().nodes.keys().for_each(|member| tls.has_met(*member));
             tls.check_for_peers().context(tls.section())?;
             if let Some(fault) = tls.fault_of_certificate() {
@@ -116,16 +118,24 @@ impl FileCheck {
 }
 
 /// Reads the configuration that the next start would read. `None`: this process cannot judge it.
-fn next_settings(file: &Path) -> anyhow::Result<Option<Settings>> {
+fn next_settings(file: &ConfigFile, data_dir: &Path) -> anyhow::Result<Option<Settings>> {
     // A container starts again from its image and its manifest, and not with the file that this process sees. A pipe
     // can be read only once.
-    if std::process::id() == 1 || file.metadata().is_ok_and(|found| !found.is_file()) {
+    if std::process::id() == 1 || file.path.metadata().is_ok_and(|found| !found.is_file()) {
         return Ok(None);
     }
     // During an upgrade, the file may have keys that only the new binary knows.
     let is_binary_replaced = || std::env::current_exe().is_ok_and(|path| !path.exists());
-    match Settings::load(file) {
-        Err(error) if error.message.starts_with("unknown key") && is_binary_replaced() => Ok(None),
-        settings => Ok(Some(settings?)),
-    }
+    let settings = match Settings::load(&file.path) {
+        Err(error) if error.message.starts_with("unknown key") && is_binary_replaced() => return Ok(None),
+        settings => settings?,
+    };
+    let is_overridden = file.data_dir != data_dir;
+    let next_dir = &settings.config.data_dir;
+    anyhow::ensure!(
+        is_overridden || next_dir == data_dir || next_dir.join("identity.json").exists(),
+        "its configuration now has the data_dir {}, in which there is no replica's data",
+        next_dir.display()
+    );
+    Ok(Some(settings))
 }

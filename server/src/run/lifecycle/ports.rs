@@ -1,6 +1,6 @@
 //! The ports of a replica: how many connections each of them takes, and with which certificates.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Context as _;
 use futures::StreamExt as _;
@@ -17,7 +17,7 @@ use crate::{
         clock::{Clock, SystemClock},
         descriptors::Descriptors,
     },
-    config::{ClientSecurity, Config, FrontProxy, Settings, TlsSettings},
+    config::{ClientSecurity, Config, ConfigFile, FrontProxy, Settings, TlsSettings},
     ports::{
         admission::{ConnectionLimits, Port, Rules},
         net::{Incoming, TcpConnector},
@@ -33,7 +33,7 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Extras {
     /// The file that the configuration came from.
-    pub(crate) config_file: Option<PathBuf>,
+    pub(crate) config_file: Option<ConfigFile>,
     /// The address of the failover port.
     pub(crate) failover: Option<SocketAddr>,
     pub(crate) front_proxy: Option<Arc<FrontProxy>>,

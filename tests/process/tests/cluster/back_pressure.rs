@@ -32,7 +32,7 @@ fn framed(message: &impl Message) -> Bytes {
 /// Sends each renewal in a frame of its own without waiting, and expects all to succeed.
 async fn renew(sender: &SendRequest<Bytes>, token: u64, count: usize) -> anyhow::Result<()> {
     let (response, mut requests) = open(sender, "Renew").await?;
-    let message = framed(&v1::RenewRequest { items: vec![api::renewal(token)], ..Default::default() });
+    let message = framed(&v1::RenewRequest { items: vec![api::renewal(token)] });
     for sent in 1..=count {
         requests.send_data(message.clone(), sent == count)?;
     }

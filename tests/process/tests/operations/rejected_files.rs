@@ -81,7 +81,11 @@ async fn each_rejected_file_is_reported_until_it_is_repaired() -> anyhow::Result
         fs::write(&path, good)?;
         reload(&cluster)?;
         admin(&cluster, CHECK, 0, "One member can be restarted now").await?;
-        ensure!(metric(replica, "tenure_files_rejected").await? == 0.0);
+        eventually(async || {
+            ensure!(metric(replica, "tenure_files_rejected").await? == 0.0);
+            Ok(())
+        })
+        .await?;
     }
     cluster.passed()
 }
@@ -94,6 +98,7 @@ async fn restart_is_not_approved_with_a_bad_configuration_or_audit_path_or_a_rev
     for (text, words) in [
         (format!("no_such_key = 1\n{good}"), "`no_such_key`: unknown key"),
         (good.replace("policy.toml", "absent.toml"), "absent.toml: No such file"),
+        (good.replace("data-3", "data-4"), "in which there is no replica's data"),
         (good.replace("logs/audit", "absent/audit"), "cannot write the audit"),
     ] {
         fs::write(config, text)?;
@@ -102,6 +107,20 @@ async fn restart_is_not_approved_with_a_bad_configuration_or_audit_path_or_a_rev
     }
     fs::write(config, &good)?;
     admin(&cluster, CHECK, 0, "One member can be restarted now").await?;
+
+    // A rejected file does not matter if the next start does without it.
+    fs::remove_file(cluster.dir().join("tokens.toml"))?;
+    reload(&cluster)?;
+    admin(&cluster, CHECK, 1, "tokens.toml: No such file").await?;
+    for replica in &cluster.replicas {
+        fs::write(
+            &replica.config,
+            fs::read_to_string(&replica.config)?.replace("tokens = ", "tokens = '/dev/null' } #"),
+        )?;
+    }
+    admin(&cluster, "cluster health", 0, "node 3 rejected a changed file").await?;
+    admin(&cluster, CHECK, 0, "One member can be restarted now").await?;
+    let good = fs::read_to_string(config)?;
 
     let revoke = "openssl ca -config ca.cnf -revoke member-3.pem; openssl ca -config ca.cnf -gencrl -out next.crl";
     shell(cluster.dir(), revoke).await?;

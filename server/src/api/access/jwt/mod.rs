@@ -93,6 +93,8 @@ pub(super) enum Refusal {
 pub(super) struct UnknownKey {
     /// The digest of its id, or of the token if that names no new id.
     pub(super) digest: [u8; 32],
+    /// True if the issuer has a key with this id, so that the signature may simply be wrong.
+    pub(super) has_known_id: bool,
     /// The places in the configuration of the sections that might accept the token with other keys.
     pub(super) issuers: Vec<usize>,
 }
@@ -182,9 +184,10 @@ impl Issuers {
         }
         // An id that is in use for another key does not tell this one from the next.
         let mut keys = issuers.iter().flat_map(|index| &self.issuers[*index].keys);
-        let new_id = header.kid.as_deref().filter(|_| !keys.any(|key| key.id == header.kid));
+        let has_known_id = header.kid.is_some() && keys.any(|key| key.id == header.kid);
+        let new_id = header.kid.as_deref().filter(|_| !has_known_id);
         let digest = Sha256::digest(new_id.unwrap_or(token)).into();
-        Err(Refusal::UnknownKey(UnknownKey { digest, issuers }))
+        Err(Refusal::UnknownKey(UnknownKey { digest, has_known_id, issuers }))
     }
 }
 

@@ -171,11 +171,14 @@ impl KeySets {
     /// Returns the refusal of a token whose key is not among those of its issuer, given the key sets that were searched.
     /// If the issuer has a URL, its keys are fetched again.
     pub(super) fn refuse_unknown_key(&self, key: &UnknownKey, searched: &[Option<Arc<str>>]) -> Status {
-        let ask =
-            |place: &usize| self.issuers.get(*place)?.as_ref()?.ask_for(key.digest, searched.get(*place)?.as_ref());
+        let ask = |place: &usize| self.issuers.get(*place)?.as_ref()?.ask_for(key, searched.get(*place)?.as_ref());
+        let invalid = match key.has_known_id {
+            true => "the token is not accepted: its signature is wrong",
+            false => "the token is signed with a key that its issuer does not have",
+        };
         // Each of them is asked, although one reason is enough.
         key.issuers.iter().map(ask).fold(None, Option::or).map_or_else(
-            || reasons::CREDENTIALS_INVALID.status("the token is signed with a key that its issuer does not have"),
+            || reasons::CREDENTIALS_INVALID.status(invalid),
             |why| reasons::ISSUER_KEYS_MISSING.status(why),
         )
     }
@@ -206,18 +209,23 @@ impl KeySet {
 
     /// Asks for another attempt, because of an unknown key. Returns why the key may exist all the same. `None`: it was
     /// missing a moment ago, in an attempt that began after a token had named it.
-    fn ask_for(&self, key: [u8; 32], searched: Option<&Arc<str>>) -> Option<String> {
+    fn ask_for(&self, key: &UnknownKey, searched: Option<&Arc<str>>) -> Option<String> {
         self.wanted.notify_one();
         let (state, name) = (&mut *self.state.lock(), &self.issuer.issuer);
         if state.unknown.len() >= MAX_UNKNOWN {
             state.unknown.clear();
         }
-        let first_seen = *state.unknown.entry(key).or_insert(state.begun);
+        let first_seen = *state.unknown.entry(key.digest).or_insert(state.begun);
         let is_answered = state.fresh.is_some_and(|attempt| attempt > first_seen);
         match &state.text {
             None => Some(format!("this replica could not fetch the keys of issuer {name} yet, and goes on trying")),
             // New keys are in force a moment after they were fetched.
             Some(text) if is_answered && searched.is_some_and(|searched| Arc::ptr_eq(searched, text)) => None,
+            // A wrong signature is likelier than a new key, so its sender does not wait for an issuer that is down.
+            Some(_) if key.has_known_id && state.failure.is_some() => None,
+            Some(_) if key.has_known_id => Some(format!(
+                "the token's signature is wrong, or its key was replaced: this replica is fetching those of issuer {name}"
+            )),
             Some(_) => Some(format!(
                 "the token names a key that this replica does not know yet: it is fetching those of issuer {name}"
             )),

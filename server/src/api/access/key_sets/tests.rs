@@ -304,6 +304,10 @@ async fn new_key_under_the_id_of_the_old_one_is_fetched() {
         tokio::time::sleep(MIN_INTERVAL).await;
         assert_eq!(replica.accepted(&token).await, "user:worker");
     }
+    *server.answer.lock() = Answer::Never;
+    tokio::time::sleep(2 * REFRESH_INTERVAL).await;
+    let refusal = replica.call(&old.token()).expect_err("its key was replaced");
+    assert!(refusal.code() == Code::Unauthenticated && refusal.message().contains("signature is wrong"), "{refusal}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -343,7 +347,8 @@ fn audiences_share_one_key_set_and_invented_keys_take_bounded_memory() {
     for number in 0..3 * MAX_UNKNOWN {
         let mut digest = [0; 32];
         digest[..size_of::<usize>()].copy_from_slice(&number.to_le_bytes());
-        let refusal = sets.refuse_unknown_key(&UnknownKey { digest, issuers: vec![0, 1] }, &[None, None]);
+        let refusal =
+            sets.refuse_unknown_key(&UnknownKey { digest, has_known_id: false, issuers: vec![0, 1] }, &[None, None]);
         assert_eq!(refusal.code(), Code::Unavailable);
         assert!(sets.different[0].state.lock().unknown.len() <= MAX_UNKNOWN);
     }

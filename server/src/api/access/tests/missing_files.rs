@@ -57,8 +57,8 @@ async fn tokens_file_that_disappears_is_an_error_and_forbids_a_restart() -> anyh
 async fn error_does_not_show_a_token_that_was_pasted_into_a_file() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let settings = client_settings(dir.path());
-    for text in ["tnr_se-cr_et", "tnr_se-cr_et = 1", "tokens = \"tnr_se-cr_et\""] {
-        fs::write(dir.path().join("tokens.toml"), text)?;
+    for text in ["tnr_SECRET", "tnr_SECRET = 1", "token = 'eyJhbGciOiJFUzI1NiJ9.SECRET.SECRET'"] {
+        fs::write(dir.path().join("tokens.toml"), text.replace("SECRET", &"se-cr_et".repeat(5)))?;
         let error = Access::check_restart(&settings, None).expect_err(text).to_string();
         assert!(error.contains("tokens.toml") && !error.contains("cr_et"), "{error}");
     }

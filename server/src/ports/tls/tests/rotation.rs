@@ -108,6 +108,30 @@ async fn revocations_outlast_the_intermediate_that_the_replica_used() {
     port.restart().await;
     assert!(!port.admits(&other).await && !port.admits(&port.revoked).await);
     assert_eq!(port.reload(), []);
+
+    // The replica no longer knows the old intermediate, which still publishes lists.
+    let of_new = settings(&root, &new, 4);
+    let new_list = new.revoke(&[&fs::read_to_string(&of_new.cert).unwrap()], 2100);
+    assert_eq!(port.put_lists(&[&new_list, &old.revoke(&[&stolen_pem], 2101)]), []);
+    assert!(port.admits(&other).await && !port.admits(&load(of_new, TlsRole::Peer(4)).await).await);
+    assert_eq!(port.put_lists(&[&new_list]), []);
+    assert!(!port.admits(&port.revoked).await);
+    assert!(port.tls.current().warnings().concat().contains("must stay in the file"));
+}
+
+#[tokio::test]
+async fn error_does_not_show_a_key_that_was_pasted_into_another_file() {
+    let authority = Authority::new("prod");
+    let port = Port::start(&authority, &authority).await;
+    let settings = &port.tls.0.settings;
+    let key = fs::read_to_string(&settings.key).unwrap().replace(['\r', '\n'], " ");
+    for file in [&settings.cert, settings.crl.as_ref().unwrap()] {
+        fs::write(file, fs::read_to_string(file).unwrap() + &key).unwrap();
+    }
+    for part in port.tls.read() {
+        let error = port.tls.apply(&part.unwrap()).unwrap_err();
+        assert!(error.message.ends_with("a BEGIN line has no matching END line"), "{error}");
+    }
 }
 
 #[tokio::test]
