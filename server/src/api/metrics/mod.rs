@@ -206,9 +206,7 @@ impl Sources {
         page.gauge("files_rejected", "Number of changed files that this replica has rejected", rejected.len() as u64);
         let files = Family::<[(&str, String); 2], Gauge>::default();
         for error in rejected {
-            // The encoder does not escape the values of labels.
-            let file =
-                tenure_text::escape::shown(&error.file.to_string_lossy()).replace('\\', "\\\\").replace('"', "\\\"");
+            let file = error.file.display().to_string();
             files.get_or_create(&[("file", file), ("reason", error.fault.as_str().to_owned())]).set(1);
         }
         page.0.register(
