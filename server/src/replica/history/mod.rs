@@ -190,17 +190,16 @@ pub(crate) fn inspect(data_dir: &Path) -> anyhow::Result<String> {
     if !dir.is_dir() {
         return Ok("none is kept".into());
     }
-    let copy = std::env::temp_dir().join(format!("tenure-check-{}", std::process::id()));
+    let copy = tempfile::tempdir().context("cannot create a temporary folder for a copy of the history")?;
+    let copy = copy.path();
     let look = || {
-        copy_dir(&dir, &copy)
+        copy_dir(&dir, copy)
             .with_context(|| format!("cannot copy {}", dir.display()))
-            .and_then(|()| Store::open(&copy)?.verify())
+            .and_then(|()| Store::open(copy)?.verify())
     };
     // sled 0.34 panics on some damage instead of reporting it.
     let looked =
         panic::catch_unwind(look).unwrap_or_else(|_| Err(anyhow!("sled panicked while reading {}", dir.display())));
-    // Files that stay in the temporary folder do no harm.
-    let _ = std::fs::remove_dir_all(&copy);
     let (holds, complete_since) = looked?;
     Ok(format!("{holds} holds, complete since change {complete_since}"))
 }

@@ -16,6 +16,7 @@ use std::{
     panic::{self, AssertUnwindSafe},
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 
 use anyhow::{Context, anyhow, bail};
@@ -40,6 +41,9 @@ const PRUNE_BATCH_HOLDS: u64 = 1_024;
 const MAX_REPORTS_PER_BATCH: usize = 128;
 const CACHE_BYTES: u64 = 8 << 20;
 const FLUSH_INTERVAL_MS: u64 = 500;
+/// The pause between two tries to lock the database, and the number of retries. Together they make 5 s.
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
+const LOCK_RETRIES: usize = 500;
 const MARKS: &[u8] = b"m";
 const PANICKED: &str = "sled panicked";
 
@@ -172,6 +176,19 @@ pub(super) fn is_damage(error: &anyhow::Error) -> bool {
     is_corruption(error) || !is_disk_error(error) && format!("{error:#}").contains(PANICKED)
 }
 
+/// Opens sled, and waits a limited time for its lock. sled's background threads keep the file, and with it the lock, for
+/// a moment after this process has closed the database.
+fn open_when_unlocked(config: &sled::Config) -> sled::Result<sled::Db> {
+    for _ in 0..LOCK_RETRIES {
+        match config.open() {
+            Err(sled::Error::Io(error)) if error.to_string().starts_with("could not acquire lock") => {}
+            opened => return opened,
+        }
+        std::thread::sleep(LOCK_RETRY_DELAY);
+    }
+    config.open()
+}
+
 impl Store {
     pub(super) fn open(dir: &Path) -> anyhow::Result<Self> {
         let config = sled::Config::new()
@@ -179,7 +196,8 @@ impl Store {
             .cache_capacity(CACHE_BYTES)
             .flush_every_ms(Some(FLUSH_INTERVAL_MS))
             .mode(sled::Mode::LowSpace);
-        let db = catch_panic(|| Ok(config.open()?)).with_context(|| format!("cannot open {}", dir.display()))?;
+        let db = catch_panic(|| Ok(open_when_unlocked(&config)?))
+            .with_context(|| format!("cannot open {}", dir.display()))?;
         let marks = match db.get(MARKS)? {
             Some(value) => Marks::decode(versioned(&value)?).context("the history's marks")?,
             None if db.is_empty() => Marks::default(),

@@ -191,3 +191,19 @@ fn size_at_the_limit() {
     let memory: Vec<_> = status.lines().filter(|line| line.starts_with("VmRSS") || line.starts_with("VmHWM")).collect();
     println!("disk: {} MB, memory: {memory:?}", store.db.size_on_disk().unwrap() / 1_000_000);
 }
+
+#[test]
+fn opening_waits_for_the_lock_of_a_closed_database_but_not_for_ever() {
+    let dir = tempfile::tempdir().unwrap();
+    let lock = std::fs::File::create(dir.path().join("db")).unwrap();
+    lock.lock().unwrap();
+    let error = Store::open(dir.path()).err().expect("the lock is held");
+    assert!(is_disk_error(&error), "a held lock is no damage: {error:#}");
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(Duration::from_millis(200));
+            lock.unlock().unwrap();
+        });
+        Store::open(dir.path()).unwrap();
+    });
+}
