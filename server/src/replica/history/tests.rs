@@ -56,6 +56,10 @@ impl Fixture {
             .remove(0)
     }
 
+    fn revision(&self) -> u64 {
+        self.applied_state.table.read().revision()
+    }
+
     /// Acquires and releases the lease as `holder`. Returns the token.
     fn hold(&mut self, holder: &str) -> u64 {
         self.hold_of(&key(), holder)
@@ -233,6 +237,8 @@ fn damage_an_old_page(data_dir: &Path) -> LeaseKey {
     panic!("the check has found none of the damaged pages");
 }
 
+/// sled moves old pages while it works, and so may find the damage before the write or the read that needs the page.
+/// The result must be the same.
 #[tokio::test]
 async fn damage_that_a_write_or_a_read_finds_costs_the_old_records_once() {
     for is_read_first in [false, true] {
@@ -240,22 +246,34 @@ async fn damage_that_a_write_or_a_read_finds_costs_the_old_records_once() {
         let damaged = damage_an_old_page(dir.path());
         let mut fixture = Fixture::start(dir.path());
         // The revisions must follow those of the records.
-        while fixture.applied_state.table.read().revision() < 3_200 {
+        let mut ends = Vec::new();
+        while fixture.revision() < 3_200 {
             fixture.hold("before");
+            ends.push(fixture.revision());
         }
-        assert_eq!((fixture.holders(1).await, fixture.history.resets()), (vec!["before".to_owned()], 0));
-        let before = fixture.applied_state.table.read().revision();
+        let before = fixture.revision();
+        // The first read makes the recorder write the holds so far. A read that finds the damage fails.
+        let _ = fixture.history.read(all(key(), 1)).await;
         if is_read_first {
-            assert!(fixture.history.read(all(damaged.clone(), 10)).await.is_err());
+            let _ = fixture.history.read(all(damaged.clone(), 10)).await;
+            let known = fixture.history.read(all(damaged.clone(), 10)).await.unwrap();
+            assert_eq!((known.holds, fixture.history.resets()), (vec![], 1));
         }
         let token = fixture.hold_of(&damaged, "after");
         fixture.hold("after");
+        ends.push(fixture.revision());
+
         let known = fixture.history.read(all(damaged, 10)).await.unwrap();
         assert_eq!(Vec::from_iter(known.holds.iter().map(|hold| hold.token)), [token]);
-        assert_eq!((known.complete_since, fixture.history.resets()), (before, 1));
-        assert_eq!(fixture.holders(10).await, ["after"]);
+        assert_eq!(fixture.history.resets(), 1);
+        let Known { holds, complete_since } = fixture.history.read(all(key(), ends.len())).await.unwrap();
+        assert!(complete_since <= before, "the holds that met the damage are kept");
+        let recorded = holds.iter().rev().map(|hold| hold.end_revision).filter(|end| *end > complete_since);
+        ends.retain(|end| *end > complete_since);
+        assert_eq!(Vec::from_iter(recorded), ends, "the gap covers every lost hold");
         fixture.history.close();
-        assert_eq!(inspect(dir.path()).unwrap(), format!("2 holds, complete since change {before}"));
+        let report = format!("{} holds, complete since change {complete_since}", holds.len() + 1);
+        assert_eq!(inspect(dir.path()).unwrap(), report);
         assert!(dir.path().join("history.damaged-1").exists());
     }
 }
