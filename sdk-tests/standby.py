@@ -160,9 +160,11 @@ def broken(case: Case) -> None:
 def refreshed(case: Case) -> None:
     case.hold(driver := case.connect(case.cluster.urls))
     _, standby = case.await_standby(driver)
-    [connection] = [it for it in case.connections(driver) if it[0] == standby]
+    before = case.connections(driver)
+    [connection] = [it for it in before if it[0] == standby]
     time.sleep(LONGEST_REFRESH_DELAY + 5)
-    expect(connection in case.connections(driver), "the standby has not outlasted its refresh")
+    after = case.connections(driver)
+    expect(connection in after, f"the standby {connection} has not outlasted its refresh: {before} became {after}")
     expect_equal(case.standbys(standby), 1, "the gauge after the refresh")
     case.release(driver)
     until(lambda: connection not in case.connections(driver), "the standby is closed", PATIENCE, pause=1)
