@@ -69,7 +69,10 @@ final class Hold {
     volatile Guard.Registration registration = Guard.Registration.NONE;
     private volatile boolean isReleased;
     private volatile boolean isEndedByClose;
+    /** Guards changes of the deadline. Nothing allocates under it, so the {@link Watchdog} may take it. */
+    private final Object deadlineLock = new Object();
     private long deadline;
+    private volatile boolean hasRunOut;
     /** The time after which renewals are refused, once the holder is asked to yield. */
     private long yieldAt = Long.MAX_VALUE;
 
@@ -86,10 +89,26 @@ final class Hold {
         return duration - duration / 500 - Clock.MILLISECOND;
     }
 
+    /** Returns the time until the holder must stop unless it renews. Once that is zero, no renewal changes it. */
+    long timeLeft(long at) {
+        synchronized (deadlineLock) {
+            long left = deadline - terms.stopBefore - at;
+            if (left <= 0) {
+                hasRunOut = true;
+            }
+            return hasRunOut ? 0 : left;
+        }
+    }
+
+    /** Returns whether the hold has ended, or has run out and will end at its next check. */
+    boolean isOver() {
+        return hasRunOut || ended.isDone();
+    }
+
     /** Returns the time for which the holder may go on, and ends the hold if there is none. */
     synchronized long remaining(long at) {
-        long left = deadline - terms.stopBefore - at;
-        if (left <= 0) {
+        long left = timeLeft(at);
+        if (left == 0) {
             if (!ended.isDone()) {
                 report.noticed = at;
             }
@@ -100,7 +119,9 @@ final class Hold {
 
     synchronized void renewed(long at, long sent, long duration) {
         if (remaining(at) > 0) {
-            deadline = Math.max(deadline, sent + safeDuration(duration));
+            synchronized (deadlineLock) {
+                deadline = Math.max(deadline, sent + safeDuration(duration));
+            }
             failure = null;
             report.due = sent + terms.renewEvery;
             report.lastReason = null;

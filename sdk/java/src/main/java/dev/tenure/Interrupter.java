@@ -8,11 +8,13 @@ final class Interrupter implements AutoCloseable {
     private final Runnable interruption = this::interruptIfDue;
     /** The number of events, of the loss and the yield, for which the work was interrupted. */
     private final AtomicInteger delivered = new AtomicInteger();
+    private final Watchdog watchdog;
     private Thread worker = Thread.currentThread();
     private boolean fired;
 
     private Interrupter(Hold hold) {
         this.hold = hold;
+        watchdog = new Watchdog(hold, interruption);
     }
 
     /** Runs work on this thread. What it throws after a loss or a yield is thrown as a LeaseLostException. */
@@ -20,6 +22,7 @@ final class Interrupter implements AutoCloseable {
         RunningWork running = lease.beginWork(Thread.currentThread());
         try (var interrupter = new Interrupter(lease.hold)) {
             lease.interrupter = interrupter;
+            interrupter.watchdog.arm();
             lease.hold.ended.thenRun(interrupter::deliver);
             lease.hold.yielded.thenRun(interrupter::deliver);
             lease.check();
@@ -55,7 +58,7 @@ final class Interrupter implements AutoCloseable {
     }
 
     private int events() {
-        return (hold.ended.isDone() ? 1 : 0) + (hold.yielded.isDone() ? 1 : 0);
+        return (hold.isOver() ? 1 : 0) + (hold.yielded.isDone() ? 1 : 0);
     }
 
     private void interruptIfDue() {
@@ -87,6 +90,7 @@ final class Interrupter implements AutoCloseable {
 
     @Override
     public synchronized void close() {
+        watchdog.disarm();
         worker = null;
         if (fired) {
             Thread.interrupted();

@@ -123,7 +123,7 @@ final class Keeper {
 
     /** Sends the renewals that are due, and tells whether any hold is left. */
     private boolean tick(long at) {
-        // This comes first and needs no memory, so that work is interrupted even while the heap is full.
+        // This comes first, because any allocation below can fail. The Watchdog covers an allocation that blocks.
         for (int index = 0; index < leases.size(); index++) {
             leases.get(index).interruptIfDue(at);
         }

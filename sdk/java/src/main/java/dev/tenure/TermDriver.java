@@ -20,6 +20,7 @@ final class TermDriver {
     // An interrupt closes the channel that the work waits on. That can block, so other threads run these.
     private final Runnable firstInterrupt;
     private final Runnable secondInterrupt;
+    private final Watchdog watchdog;
     private RunningWork running;
     private long cancelledAt;
     private boolean isInterruptedAgain;
@@ -39,6 +40,7 @@ final class TermDriver {
         term = new Term(lease, worker, this::currentCause);
         firstInterrupt = term::interruptOnce;
         secondInterrupt = worker::interrupt;
+        watchdog = new Watchdog(lease.hold, firstInterrupt);
     }
 
     /** Starts the work, unless the term is cancelled already. After false or an error, the caller closes the lease. */
@@ -63,6 +65,15 @@ final class TermDriver {
 
     /** Waits until the term is over and its lease is released or left to expire. */
     Then supervise() {
+        watchdog.arm();
+        try {
+            return superviseUntilEnd();
+        } finally {
+            watchdog.disarm();
+        }
+    }
+
+    private Then superviseUntilEnd() {
         Action pending = Action.NONE;
         while (true) {
             try {

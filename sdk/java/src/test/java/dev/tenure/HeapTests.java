@@ -3,6 +3,8 @@ package dev.tenure;
 import static dev.tenure.Runner.equal;
 
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 
 /** Checks that work is interrupted while the heap is still full, and that the client recovers. */
 final class HeapTests {
@@ -14,6 +16,49 @@ final class HeapTests {
 
     public static void runUntilSurvivesAFullHeap() throws Exception {
         equal(output("until"), List.of("stopped", "renewed"));
+    }
+
+    public static void runIsInterruptedWhileOtherThreadsWaitForMemory() throws Exception {
+        Client client = Support.client();
+        var wasInterrupted = new CompletableFuture<Boolean>();
+        Election election = client.lease("heap-stalled-run").duration(Support.SHORT).election();
+        Runner.fails(LeaseLostException.class,
+                () -> election.run(lease -> wasInterrupted.complete(isInterruptedDuringStall(client, lease))));
+        equal(wasInterrupted.get(), true);
+    }
+
+    public static void runUntilIsInterruptedWhileOtherThreadsWaitForMemory() throws Exception {
+        Client client = Support.client();
+        var wasInterrupted = new CompletableFuture<Boolean>();
+        var shutdown = new CompletableFuture<Void>();
+        var leaseOfTerm = Term.class.getDeclaredField("lease");
+        leaseOfTerm.setAccessible(true);
+        Election election = client.lease("heap-stalled-until").duration(Support.SHORT).election();
+        var call = Support.runUntil(election, shutdown, term -> {
+            boolean isInterrupted = isInterruptedDuringStall(client, (Lease) leaseOfTerm.get(term));
+            wasInterrupted.complete(isInterrupted && term.cancellationCause().orElseThrow() == Term.Cause.LOST);
+            shutdown.complete(null);
+        });
+        call.get(60, TimeUnit.SECONDS);
+        equal(wasInterrupted.get(), true);
+    }
+
+    /**
+     * Holds the monitors that a thread of the SDK keeps while it waits for memory, and waits for an interrupt. Returns
+     * whether that has come, and not before the loss.
+     */
+    private static boolean isInterruptedDuringStall(Client client, Lease lease) {
+        synchronized (client.keeper) {
+            synchronized (lease.hold) {
+                try {
+                    Thread.sleep(5 * Support.SHORT.toMillis());
+                    return false;
+                } catch (InterruptedException interrupted) {
+                    Thread.currentThread().interrupt();
+                    return lease.remaining().isZero();
+                }
+            }
+        }
     }
 
     private static List<String> output(String call) throws Exception {
