@@ -134,6 +134,7 @@ class Election:
         """`calls` is the last argument of the applications: empty for `run_until`, or `older` or `released`."""
         self.apps: list[App] = []
         self.duration_ms = OLDER_DURATION_MS if calls else DEFAULT_DURATION_MS
+        self.uses_older_calls = bool(calls)
         self._calls = [calls] if calls else []
         self._client, self._replica, self._folder, self._stack = client, replica, folder, stack
 

@@ -102,8 +102,12 @@ def full_heap(election: Election) -> None:
     )
     if standby.terms() and not leader.has_exited():
         standby.shut_down()
+        # An older call passes a failed allocation on, and its application may still be on the way out.
         until(
-            lambda: any(term.last - term.first > 1000 * _renewed_ms(election) for term in leader.terms()[1:]),
+            lambda: (
+                any(term.last - term.first > 1000 * _renewed_ms(election) for term in leader.terms()[1:])
+                or (election.uses_older_calls and leader.has_exited())
+            ),
             "the first leader leads again, and renews its lease",
             PATIENCE,
         )
