@@ -14,6 +14,8 @@ async fn connect(cluster: &Cluster) -> anyhow::Result<SendRequest<Bytes>> {
     let socket = TcpStream::connect(cluster.replicas[0].client.addr()).await?;
     let mut builder = h2::client::Builder::new();
     builder.data_frame_budget(usize::MAX / 2).max_concurrent_reset_streams(100_000);
+    // A resumed replica responds to calls before it reads their resets. The client may have forgotten those by then.
+    builder.max_local_error_reset_streams(None);
     let (sender, connection) = builder.handshake(socket).await?;
     tokio::spawn(connection);
     Ok(sender)
