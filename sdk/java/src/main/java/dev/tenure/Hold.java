@@ -110,7 +110,8 @@ final class Hold {
         long left = timeLeft(at);
         if (left == 0) {
             if (!ended.isDone()) {
-                report.noticed = at;
+                // A reading from before the watchdog's would hide how long this thread was stuck.
+                report.noticed = at < deadline - terms.stopBefore ? Clock.now() : at;
             }
             ended.complete(NOT_RENEWED);
         }
@@ -120,6 +121,9 @@ final class Hold {
     synchronized void renewed(long at, long sent, long duration) {
         if (remaining(at) > 0) {
             synchronized (deadlineLock) {
+                if (hasRunOut) {
+                    return;
+                }
                 deadline = Math.max(deadline, sent + safeDuration(duration));
             }
             failure = null;

@@ -34,6 +34,7 @@ final class Keeper {
         Kind.values();
         Attempt.Role.values();
         System.Logger.Level.values();
+        Watchdog.initialise();
         // Linking needs memory too, and this pause follows each failed allocation.
         Waits.pause(0);
     }

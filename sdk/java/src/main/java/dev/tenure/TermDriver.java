@@ -52,11 +52,14 @@ final class TermDriver {
         try {
             if (!term.refresh()) {
                 candidacy.countTerm();
+                // This comes first, because the work may fill the heap at once.
+                watchdog.arm();
                 worker.start();
                 hasStarted = true;
             }
         } finally {
             if (!hasStarted) {
+                watchdog.disarm();
                 running.end();
             }
         }
@@ -65,7 +68,6 @@ final class TermDriver {
 
     /** Waits until the term is over and its lease is released or left to expire. */
     Then supervise() {
-        watchdog.arm();
         try {
             return superviseUntilEnd();
         } finally {

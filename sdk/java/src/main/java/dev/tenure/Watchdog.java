@@ -6,7 +6,8 @@ import java.util.concurrent.TimeUnit;
  * Interrupts work whose lease has run out, even if all other threads of the SDK are stuck. While the heap is full, one
  * allocation can block for as long as other threads keep the garbage collector busy.
  *
- * <p>All watchdogs share one thread. It allocates nothing, and takes no monitor under which another thread allocates.
+ * <p>All watchdogs share one thread, which needs neither memory nor the monitors of the keeper and the hold. Only the
+ * interrupt itself can delay it: that closes a channel on which the work waits, and schedules a virtual thread.
  */
 final class Watchdog {
     /** The bound of each wait, because timers stand still while the machine is suspended. */
@@ -27,6 +28,9 @@ final class Watchdog {
         this.hold = hold;
         this.interruption = interruption;
     }
+
+    /** Runs the static initialisers, which must not meet a full heap. */
+    static void initialise() {}
 
     /** Starts to watch. If no thread can be started, the next call tries again. */
     void arm() {
@@ -51,9 +55,12 @@ final class Watchdog {
         synchronized (LOCK) {
             if (first == this) {
                 first = next;
-            }
-            for (Watchdog before = first; before != null; before = before.next) {
-                if (before.next == this) {
+            } else {
+                Watchdog before = first;
+                while (before != null && before.next != this) {
+                    before = before.next;
+                }
+                if (before != null) {
                     before.next = next;
                 }
             }
@@ -69,7 +76,7 @@ final class Watchdog {
                     return;
                 }
                 due.interruption.run();
-            } catch (InterruptedException | RuntimeException | OutOfMemoryError disturbed) {
+            } catch (InterruptedException | RuntimeException | Error disturbed) {
                 // An interrupt closes the channel that the work waits on, which can fail. Other work needs this thread.
                 Waits.pause(Waits.AFTER_ERROR);
             }
