@@ -255,7 +255,8 @@ async fn damage_that_a_write_or_a_read_finds_costs_the_old_records_once() {
         // The first read makes the recorder write the holds so far. A read that finds the damage fails.
         let _ = fixture.history.read(all(key(), 1)).await;
         if is_read_first {
-            let _ = fixture.history.read(all(damaged.clone(), 10)).await;
+            let first = fixture.history.read(all(damaged.clone(), 10)).await;
+            assert!(first.is_err() || fixture.history.resets() == 1, "a damaged page has given a result");
             let known = fixture.history.read(all(damaged.clone(), 10)).await.unwrap();
             assert_eq!((known.holds, fixture.history.resets()), (vec![], 1));
         }
