@@ -66,6 +66,7 @@ simulation  | compute |                                  | whole clusters in sim
 safety-bugs | compute |                                  | the mistakes on purpose that break G1 to G6 are found
 campaign    | compute |                                  | 10 more seeds of each mode, and fixed ones that reach every situation
 bugs        | compute |                                  | every mistake on purpose is found
+table       | compute | python3 git                      | the lease table behaves like that of earlier commits, under every cluster version
 model       | compute |                                  | every state of the protocol, within bounds
 fuzz        | compute |                                  | every corpus of the fuzzer, and mutations of it
 clippy      | compute |                                  | the linter of Rust
@@ -308,6 +309,7 @@ step_guard() {
 
 step_storage() { built storage; }
 step_abuse() { built abuse; }
+step_table() { timeout 3000 tests/table/compare.py; }
 step_bench() { built tenure_bench && built benchmark; }
 step_sdk_python() { timeout 900 sdk/python/test.sh; }
 step_sdk_go() { timeout 900 sdk/go/test.sh; }

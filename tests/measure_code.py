@@ -17,7 +17,7 @@ from pathlib import Path
 MAX_FILE_LINES = 600
 
 ROOT = Path(__file__).resolve().parent.parent
-CRATES = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/launch", "tests/model", "tests/process", "tests/sim", "tests/users"]
+CRATES = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/launch", "tests/model", "tests/process", "tests/sim", "tests/table", "tests/users"]
 
 
 def sources():

@@ -40,7 +40,7 @@ jobs:
           - steps: sdk-python sdk-go sdk-js sdk-java sdks elections example web site guides fuzz
           - steps: election-faults stubs
           - steps: guard
-          - steps: tools storage abuse bench simulation safety-bugs campaign bugs model
+          - steps: tools storage abuse bench simulation safety-bugs campaign bugs table model
           - steps: kube kube-rs kubernetes chaos
           - steps: chart
           - steps: postgresql patroni
