@@ -88,6 +88,7 @@ RULES = {
     "tests/model/*": f"model {SIMULATION}",
     "tests/fuzz/*": "fuzz",
     "tests/table/*": "table",
+    "tests/generated/*": "test",
     "tests/data/*": "stored-data postgresql",
     "tests/released/*": "released old-tests old-cli old-runners chart",
     "tests/docker/*": "compose compose-upgrade tutorial runbook install image",

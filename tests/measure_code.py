@@ -17,7 +17,7 @@ from pathlib import Path
 MAX_FILE_LINES = 600
 
 ROOT = Path(__file__).resolve().parent.parent
-CRATES = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/launch", "tests/model", "tests/process", "tests/sim", "tests/table", "tests/users"]
+CRATES = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/generated", "tests/launch", "tests/model", "tests/process", "tests/sim", "tests/table", "tests/users"]
 
 
 def sources():
@@ -27,7 +27,7 @@ def sources():
     ).stdout.split()
     found = defaultdict(list)
     for name in sorted(set(names)):
-        if (ROOT / name).exists():
+        if (ROOT / name).exists() and not name.startswith("proto/src/generated/"):
             crate = next((crate for crate in CRATES if name.startswith(crate + "/")), None)
             if crate:
                 found[crate].append(name)

@@ -1,8 +1,8 @@
 //! The deprecated twins of renamed fields, for clients that go by the names of the first release (docs/releases.md).
 //!
 //! The twins are in the protos and on the wire, but not in the structs: a program that names all fields of a struct
-//! would not compile with one more. So `build.rs` derives [`plain::Message`] for these structs, and this file adds the
-//! twins to it.
+//! would not compile with one more. So the generated code derives [`plain::Message`] for these structs, and this file
+//! adds the twins to it.
 
 use prost::{
     DecodeError,

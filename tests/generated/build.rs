@@ -1,28 +1,28 @@
-//! Compiles the protos with protox, which is pure Rust and needs no protoc, and writes the descriptor set for
-//! reflection.
+//! Generates the gRPC code and the descriptor set for reflection. protox is pure Rust, so protoc is not needed.
 
 use std::{env, error::Error, fmt::Write as _, fs, path::PathBuf};
 
 use protox::prost_reflect::prost_types::FileDescriptorSet;
 
+const PROTOS: &str = "../../proto/proto";
 const PUBLIC: &[&str] = &["tenure/v1/lease.proto", "tenure/v1/cluster.proto", "tenure/v1/access.proto"];
 const PEER: &[&str] = &["tenure/peer/v1/peer.proto", "tenure/peer/v1/log.proto", "tenure/peer/v1/pages.proto"];
-/// The messages whose deprecated fields are on the wire and not in the structs; `src/first_release.rs` says why.
+/// The messages whose deprecated fields are on the wire, but not in the structs. `proto/src/first_release.rs` says why.
 const WITH_TWINS: &[&str] = &["ResponseHeader", "Member", "AddMemberRequest"];
 /// The methods that services have gained since a release. Programs that implement a service need not have them.
 const ADDED_METHODS: &[&str] =
     &["r#yield", "complete", "update_job", "init", "report", "abandon", "explain", "list_ended"];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo::rerun-if-changed=proto");
+    println!("cargo::rerun-if-changed={PROTOS}");
     let out = PathBuf::from(env::var("OUT_DIR")?);
     // Reflection shows the public package only: the messages between replicas are no API.
-    let mut public = protox::Compiler::new(["proto"])?;
+    let mut public = protox::Compiler::new([PROTOS])?;
     public.include_imports(true).include_source_info(true).open_files(PUBLIC)?;
     // The compiler encodes the set itself, because the types of prost would drop the options with the HTTP routes.
     fs::write(out.join("tenure_v1.bin"), public.encode_file_descriptor_set())?;
     fs::write(out.join("methods.rs"), methods(&public.file_descriptor_set())?)?;
-    let mut all = protox::compile([PUBLIC, PEER].concat(), ["proto"])?;
+    let mut all = protox::compile([PUBLIC, PEER].concat(), [PROTOS])?;
     leave_out_twins(&mut all);
     tonic_prost_build::configure()
         .bytes(".tenure.v1.Lease.holder_data")
