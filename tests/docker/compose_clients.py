@@ -82,7 +82,7 @@ def check_without_tls():
         assert refusal.returncode != 0 and "this port requires TLS" in refusal.stderr, refusal
     for version in ("--http1.1", "--http2-prior-knowledge"):
         page = run("curl", "--silent", "--noproxy", "*", version, "--write-out", "%{http_code}", f"{JSON}/v1/leases")
-        assert page == "this port requires TLS: begin the URL with https://\n400", page
+        assert page == "this port requires TLS: start the URL with https://\n400", page
     refusal = attempt(TENURE, "--endpoints", GRPC, "--timeout", "1h", "delete", "job", env={})
     assert "requires TLS" in refusal.stderr and "nothing was changed" in refusal.stderr, refusal
 

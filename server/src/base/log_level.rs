@@ -49,7 +49,7 @@ pub fn parse(directives: &str) -> Result<EnvFilter, String> {
     let mut words = directives.split(',').filter(|word| !word.is_empty()).peekable();
     let is_wrong = |word: &&str| !word.contains('=') && !is_level(word) && !names_a_module(word);
     if let Some(wrong) = if words.peek().is_none() { Some(directives) } else { words.find(is_wrong) } {
-        return Err(format!("\"{wrong}\" is no log level: use one of {}, or MODULE=LEVEL", LEVELS.join(", ")));
+        return Err(format!("\"{wrong}\" is not a log level: use one of {}, or MODULE=LEVEL", LEVELS.join(", ")));
     }
     // Of two directives for one module the later wins, and that must be the one with the longer name.
     let mut directives: Vec<&str> = directives.split(',').collect();
@@ -151,7 +151,7 @@ impl LogLevel {
             let mut state = this.0.lock();
             if state.going_back.take_if(|newest| newest.id() == tokio::task::id()).is_some() {
                 state.put_in_force(state.configured.clone());
-                tracing::info!("the configured log level holds again");
+                tracing::info!("restored the configured log level");
             }
         });
         if let Some(earlier) = state.going_back.replace(going_back.abort_handle()) {
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn misspelt_level_is_not_taken_for_a_module() {
         for wrong in ["debgu", "warning", "tenure_server,verbose", "", ","] {
-            assert!(parse(wrong).unwrap_err().contains("is no log level"), "{wrong}");
+            assert!(parse(wrong).unwrap_err().contains("is not a log level"), "{wrong}");
         }
     }
 }

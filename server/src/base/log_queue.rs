@@ -81,7 +81,7 @@ fn write_lines() {
         if is_written && queue.lines.is_empty() && queue.lost > reported {
             let lines = queue.lost - std::mem::replace(&mut reported, queue.lost);
             drop(queue);
-            tracing::warn!(lines, "log lines were lost: look at the program or the file that gets standard error");
+            tracing::warn!(lines, "log lines were lost: check the program or file that receives standard error");
         }
     }
 }

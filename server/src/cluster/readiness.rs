@@ -161,11 +161,11 @@ impl Readiness {
             let RaftLeadership { raft_leader, stall, .. } = *leadership.current();
             if raft_leader.is_none() {
                 self.set(Some(match stall {
-                    None => "no raft leader is known",
+                    None => "no Raft leader is known",
                     Some(Stall::NoQuorum) => {
-                        "no raft leader is known: this replica was elected, and reaches no majority"
+                        "no Raft leader is known: this replica was elected, but cannot reach a quorum"
                     }
-                    Some(Stall::HungDisk) => "no raft leader is known: the disk of this replica hangs",
+                    Some(Stall::HungDisk) => "no Raft leader is known: the disk of this replica is unresponsive",
                 }));
             }
             tokio::select! {
@@ -213,7 +213,7 @@ mod tests {
             async move { readiness.follow(known, || std::future::ready(Ok(()))).await }
         });
         let mut obstacle = readiness.subscribe();
-        obstacle.wait_for(|obstacle| *obstacle == Some("no raft leader is known")).await.expect("followed");
+        obstacle.wait_for(|obstacle| *obstacle == Some("no Raft leader is known")).await.expect("followed");
         leadership.send_replace(led_by(Some(2)));
         obstacle.wait_for(Option::is_none).await.expect("followed");
         leadership.send_replace(led_by(None));

@@ -85,7 +85,10 @@ impl Shedding {
         }
         self.state.send_replace(new);
         if new == State::Shedding {
-            tracing::warn!(why = self.readiness.obstacle(), "this replica cannot serve, and sends its clients away");
+            tracing::warn!(
+                why = self.readiness.obstacle(),
+                "this replica cannot serve requests, and is disconnecting its clients"
+            );
         } else if old == State::Shedding {
             tracing::info!("this replica accepts clients again");
         }

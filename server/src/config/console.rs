@@ -64,7 +64,7 @@ impl ConsoleSection {
     pub(super) fn check(self, source: &Source<'_>, is_exposed: bool) -> Result<ConsoleSettings, ConfigError> {
         let mode = match self.mode {
             Some(mode) if is_exposed && *mode.get_ref() != ConsoleMode::Off => {
-                let message = "would show all leases to whoever reaches listen.http: add a section [security] \
+                let message = "would show all leases to anyone who can reach listen.http: add a section [security] \
                                (docs/security.md), or set insecure = true";
                 return Err(source.error_at(&mode, "console.mode", message));
             }

@@ -44,14 +44,14 @@ impl FrontProxySection {
         let lacks_a_name = |names: &&Spanned<Vec<String>>| names.get_ref().iter().min().is_none_or(String::is_empty);
         if let Some(names) = self.names.as_ref().filter(lacks_a_name) {
             let message =
-                "must have the common name of the kube-apiserver's --proxy-client-cert-file, and no empty one";
+                "must list the common name of the kube-apiserver's --proxy-client-cert-file, and no empty name";
             return Err(source.error_at(names, "security.front_proxy.names", message));
         }
         let is_usable = |prefix: &str| prefix.ends_with(':') && (2..=MAX_PREFIX).contains(&prefix.len());
         if let Some(prefix) = self.prefix.as_ref().filter(|prefix| !is_usable(prefix.get_ref())) {
             let message = format!(
-                "must be a word of less than {MAX_PREFIX} bytes and a colon, such as \"{DEFAULT_PREFIX}\", so that no \
-                 user of Kubernetes has the name of one of Tenure"
+                "must be a word of less than {MAX_PREFIX} bytes and a colon, such as \"{DEFAULT_PREFIX}\", so that \
+                 Kubernetes user names cannot collide with Tenure user names"
             );
             return Err(source.error_at(prefix, "security.front_proxy.prefix", message));
         }

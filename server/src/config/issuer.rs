@@ -62,7 +62,7 @@ pub(super) struct IssuerSection {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "must be a text in quotes, or a list of such texts")]
+#[serde(untagged, expecting = "must be a quoted string, or a list of strings")]
 enum Audiences {
     One(String),
     Several(Vec<String>),
@@ -110,8 +110,8 @@ impl TryFrom<String> for KeySetSource {
             Some("https") => Ok(Self::Url(url)),
             Some("http") if is_loopback(&url.address()) => Ok(Self::Url(url)),
             // Whoever changed the answer on its way could sign tokens for every user.
-            Some("http") => Err(format!("{text:?} must begin with https://, because it is on another machine")),
-            _ => Err(format!("{text:?} must be a file, or begin with https://")),
+            Some("http") => Err(format!("{text:?} must start with https://, because it is on another machine")),
+            _ => Err(format!("{text:?} must be a file, or start with https://")),
         }
     }
 }
@@ -161,7 +161,7 @@ impl IssuerSection {
         };
         let is_https = matches!(&self.jwks, KeySetSource::Url(url) if url.is_https());
         if self.jwks_ca.is_some() && !is_https {
-            return refuse("jwks_ca", "has no effect, because jwks does not begin with https://");
+            return refuse("jwks_ca", "has no effect, because jwks does not start with https://");
         }
         if self.jwks_token_file.is_some() && matches!(self.jwks, KeySetSource::File(_)) {
             return refuse("jwks_token_file", "has no effect, because jwks is a file");
@@ -216,10 +216,10 @@ mod tests {
     #[test]
     fn every_other_place_is_refused_with_the_reason() {
         for (text, expected) in [
-            ("http://id.example.net/keys", "must begin with https://"),
-            ("http://127.0.0.1.example.net/keys", "must begin with https://"),
+            ("http://id.example.net/keys", "must start with https://"),
+            ("http://127.0.0.1.example.net/keys", "must start with https://"),
             ("http://localhost@id.example.net/keys", "no user name"),
-            ("ftp://id.example.net/keys", "must be a file, or begin with https://"),
+            ("ftp://id.example.net/keys", "must be a file, or start with https://"),
             ("https:///keys", "is not a URL"),
             ("https://id.example.net:x/keys", "must have a port"),
         ] {
@@ -243,7 +243,7 @@ mod tests {
         for (lines, expected) in [
             (
                 "jwks = \"http://i/keys\"",
-                "x.toml, line 12, `security.client.jwt.jwks`: \"http://i/keys\" must begin with",
+                "x.toml, line 12, `security.client.jwt.jwks`: \"http://i/keys\" must start with",
             ),
             ("jwks = \"f\"\njwks_ca = \"a\"", "`security.client.jwt.jwks_ca`: has no effect"),
             ("jwks = \"http://localhost\"\njwks_ca = \"a\"", "`security.client.jwt.jwks_ca`: has no effect"),

@@ -167,7 +167,7 @@ impl TracingSection {
             Some(_) => Ok(text.clone()),
             None => {
                 let message =
-                    "must be the URL at which a collector takes OTLP over HTTP, such as http://127.0.0.1:4318";
+                    "must be the URL at which a collector accepts OTLP over HTTP, such as http://127.0.0.1:4318";
                 Err(source.error_at(&self.endpoint, "tracing.endpoint", message))
             }
         }

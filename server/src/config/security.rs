@@ -284,8 +284,8 @@ pub(super) fn check_exposure(
         Some((port, address, _)) if !insecure => Err(source.error_for_file(
             &format!("listen.{port}"),
             format!(
-                "{address} lets other machines in, and nothing protects this port: add a section [security] (docs/security.md), or set insecure = true \
-                 if whoever reaches the port may control the cluster"
+                "{address} is reachable from other machines, and nothing protects this port: add a section [security] \
+                 (docs/security.md), or set insecure = true if anyone who can reach the port may control the cluster"
             ),
         )),
         _ => Ok(()),

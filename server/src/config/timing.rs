@@ -38,11 +38,7 @@ fn by_distance(source: &Source<'_>, section: &RaftSection) -> Result<RaftTiming,
     let ms = Duration::from_millis;
     let of_profile = match (section.profile, &section.round_trip) {
         (Some(_), Some(both)) => {
-            return Err(source.error_at(
-                both,
-                "raft.round_trip",
-                "says the same as raft.profile: set only one of them",
-            ));
+            return Err(source.error_at(both, "raft.round_trip", "duplicates raft.profile: set only one of them"));
         }
         (Some(Profile::Wan), None) => ms(200),
         _ => ms(50),
@@ -70,7 +66,8 @@ pub(super) fn raft(source: &Source<'_>, section: &RaftSection) -> Result<RaftTim
     };
     if timing.heartbeat * 2 >= timing.election_min {
         let message = format!(
-            "twice the heartbeat ({:?}) must be less than election_min ({:?}), so that one lost heartbeat starts no election",
+            "twice the heartbeat ({:?}) must be less than election_min ({:?}), so that one lost heartbeat does not \
+             start an election",
             timing.heartbeat, timing.election_min
         );
         return Err(conflict(heartbeat, message));

@@ -55,7 +55,9 @@ impl CertificateOwner {
         };
         if name.starts_with("spiffe://") {
             return Self::from_spiffe_id(name, settings).ok_or_else(|| {
-                format!("the certificate is for {name:?}, which no rule in [security.spiffe] makes a member or a user")
+                format!(
+                    "the certificate is for {name:?}, which no rule in [security.spiffe] maps to a member or a user"
+                )
             });
         }
         Self::from_uri(name, cluster)

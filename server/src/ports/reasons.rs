@@ -125,7 +125,7 @@ reasons! {
     /// The list's pages have expired, or the replica that stores them is not responding.
     PAGE_TOKEN_EXPIRED: OutOfRange, retry None, "List again from the first page.";
     /// The replica is configured to keep no history.
-    HISTORY_DISABLED: FailedPrecondition, retry None, "Ask a replica that keeps a history, or set history = true and restart this one.";
+    HISTORY_DISABLED: FailedPrecondition, retry None, "Use a replica that keeps a history, or set history = true and restart this one.";
     /// The replica's history is busy or cannot be read.
     HISTORY_UNAVAILABLE: Unavailable, retry ms(500), "Retry, preferably on another replica.";
     /// The current membership does not allow the change, the new replica is incompatible, or the bootstrap is not safe.

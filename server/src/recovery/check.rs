@@ -180,12 +180,12 @@ fn directory(data_dir: &Path) -> (State, String) {
         Some(first) => (
             State::Nothing,
             format!(
-                "{shown}: no replica's data here ({} lie below; try --data-dir {})",
+                "{shown}: no replica data here (subdirectories with data: {}; try --data-dir {})",
                 names.join(", "),
                 first.display()
             ),
         ),
-        None => (State::Nothing, format!("{shown}: no replica's data here")),
+        None => (State::Nothing, format!("{shown}: no replica data here")),
     }
 }
 
@@ -211,7 +211,7 @@ fn log(data_dir: &Path, member: bool, snapshot_index: Option<u64>) -> anyhow::Re
         text.push_str(&format!(", and {} bytes of an unfinished write at the end", found.torn_bytes));
     }
     if let Some(why) = found.contradiction() {
-        text.push_str(&format!("; {why}. Start a replica of this version: it repairs that by itself"));
+        text.push_str(&format!("; {why}. Start a replica of this version: it repairs that automatically"));
     }
     Ok(text)
 }

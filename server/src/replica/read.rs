@@ -49,29 +49,29 @@ type CaughtUp = future::Shared<BoxFuture<'static, ()>>;
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ReadError {
     /// No raft leader confirmed a read index in time.
-    #[error("no raft leader within {0:?}")]
+    #[error("no Raft leader within {0:?}")]
     NoLeader(Duration),
     /// This replica has not applied in time what the read must show.
     #[error("this replica has not caught up within {0:?}")]
     Behind(Duration),
     /// The cluster has removed this replica.
-    #[error("this replica is no member of the cluster any more")]
+    #[error("this replica is no longer a member of the cluster")]
     Removed,
     /// The cluster has never had this revision: it belongs to another cluster, or was made up.
-    #[error("revision {asked} was asked for, and the cluster has only got to {reached}")]
+    #[error("revision {asked} was requested, but the cluster has only reached {reached}")]
     Ahead { asked: u64, reached: u64 },
 }
 
 /// The reason for which there is no read index. The next attempt may get one.
 #[derive(Debug, thiserror::Error)]
 enum ReadIndexError {
-    #[error("there is no raft leader")]
+    #[error("there is no Raft leader")]
     NoLeader,
-    #[error("another replica became raft leader")]
+    #[error("another replica became Raft leader")]
     LeaderChanged,
-    #[error("the raft leader did not answer in time")]
+    #[error("the Raft leader did not respond in time")]
     Timeout,
-    #[error("the raft leader sent no index")]
+    #[error("the Raft leader sent no index")]
     NoIndex,
     #[error(transparent)]
     Here(#[from] ProposeError),

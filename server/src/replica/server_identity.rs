@@ -139,7 +139,7 @@ impl ServerIdentity {
                 tracing::info!(
                     lease = self.key.name,
                     holder,
-                    "this server's identity lease has another holder: trying again"
+                    "this server's identity lease has another holder: retrying"
                 );
                 *hold = HoldState::None;
                 interval

@@ -65,7 +65,7 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<(BackupHead, 
 fn open(disk: &dyn Disk, path: &Path) -> anyhow::Result<(BackupHead, impl Read + use<>)> {
     let length = disk.size(path)?.saturating_sub(DIGEST_BYTES);
     let mut content = BufReader::new(disk.open(path)?.take(length));
-    ensure!(next(&mut content, 8)? == MAGIC, "it is no backup of Tenure, or its beginning is damaged");
+    ensure!(next(&mut content, 8)? == MAGIC, "it is not a Tenure backup, or its header is damaged");
     let (mut file, mut digest) = (disk.open(path)?, Sha256::new());
     io::copy(&mut file.by_ref().take(length), &mut digest)?;
     ensure!(
@@ -178,7 +178,7 @@ impl Restored {
                 state_of = date(head.wall_unix_ms),
                 in_quarantine = held.leases,
                 longest_quarantine_ms = held.longest_ms,
-                "the new cluster begins with the leases of an earlier one"
+                "the new cluster starts with the leases of an earlier one"
             );
             table.use_version(VERSION);
             Ok(table.freeze())
@@ -190,7 +190,7 @@ impl Restored {
     pub(crate) async fn discard(&self) {
         let (disk, path) = (Arc::clone(&self.disk), self.path.clone());
         if let Ok(Err(error)) = run_blocking(&*self.disk, move || disk.remove(&path)).await {
-            tracing::warn!(path = %self.path.display(), %error, "a backup that is not needed any more stays");
+            tracing::warn!(path = %self.path.display(), %error, "cannot remove a backup that is no longer needed");
         }
     }
 }

@@ -253,7 +253,7 @@ fn voter_mark(data_dir: &Path, replica_id: &str) -> PathBuf {
 fn refuse_diverged(disk: &dyn Disk, data_dir: &Path, replica_id: &str) -> anyhow::Result<()> {
     let path = diverged_mark(data_dir, replica_id);
     match content(disk, &path) {
-        Ok(why) => bail!("{} keeps this replica from starting: {}", path.display(), String::from_utf8_lossy(&why)),
+        Ok(why) => bail!("{} prevents this replica from starting: {}", path.display(), String::from_utf8_lossy(&why)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
     }
@@ -284,8 +284,9 @@ fn read(path: &Path, bytes: &[u8], node_id: u64) -> anyhow::Result<IdentityFile>
     let path = path.display();
     let damaged = |why: &dyn std::fmt::Display| {
         anyhow::anyhow!(
-            "{path} is damaged ({why}). Without it this replica cannot prove which member it is, so it will not start. Restore the file from a copy, or \
-             remove this member from the cluster, move the data directory away, and add the replica anew with an empty one"
+            "{path} is damaged ({why}). Without it this replica cannot prove which member it is, so it will not start. \
+             Restore the file from a copy, or remove this member from the cluster, move the data directory away, and \
+             add the replica again with an empty one"
         )
     };
     let known: IdentityFile = serde_json::from_slice(bytes).map_err(|error| damaged(&error))?;
@@ -316,8 +317,9 @@ fn refuse_leftovers(disk: &dyn Disk, data_dir: &Path) -> anyhow::Result<()> {
         let dir = data_dir.join(name);
         if disk.list(&dir).is_ok_and(|found| !found.is_empty()) {
             bail!(
-                "{} has content but {} is missing: this is not an empty data directory, and nobody can tell whose it is. Restore the file from a copy, or \
-                 remove this member from the cluster, move the data directory away, and add the replica anew with an empty one",
+                "{} has content but {} is missing: this is not an empty data directory, and its owner cannot be \
+                 determined. Restore the file from a copy, or remove this member from the cluster, move the data \
+                 directory away, and add the replica again with an empty one",
                 dir.display(),
                 data_dir.join(FILE).display()
             );

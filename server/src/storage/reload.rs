@@ -183,7 +183,7 @@ impl Reloader {
     }
 }
 
-/// What is known about a part after a read.
+/// The state of a part after it was read.
 struct PartState<P> {
     content: Result<P, FileError>,
     error: Option<FileError>,
@@ -202,7 +202,7 @@ fn reload<R: Reloadable>(target: &R, before: Vec<PartState<R::Part>>, is_request
         let error = content.as_ref().map_err(FileError::clone).and_then(|part| target.apply(part)).err();
         if let Some(new) = error.as_ref().filter(|_| is_requested || error != known_error) {
             let file = new.file.display();
-            tracing::error!(%file, error = %new, "a changed file was rejected, so the previous one stays in use");
+            tracing::error!(%file, error = %new, "a changed file was rejected, so the previous one remains in use");
         }
         PartState { content, error }
     };

@@ -112,7 +112,7 @@ impl Audit {
     /// Opens the file and starts the thread that writes it.
     pub(super) fn open(settings: &AuditSettings, node_id: u64, clock: Arc<dyn Clock>) -> anyhow::Result<Self> {
         let (path, name) = (settings.file.clone(), settings.file.display());
-        let file = AuditFile::open(&path).with_context(|| format!("cannot write the audit to {name}"))?;
+        let file = AuditFile::open(&path).with_context(|| format!("cannot write the audit log to {name}"))?;
         let (lines, received) = sync_channel(MAX_WAITING);
         let progress = Arc::new(Progress::default());
         thread::Builder::new().name("audit".to_owned()).spawn({
@@ -150,7 +150,7 @@ impl Audit {
                 self.0.progress.waiting.fetch_sub(1, Ordering::Relaxed);
                 self.0.progress.lost.fetch_add(1, Ordering::Relaxed);
                 if let Some(times) = self.0.log.record() {
-                    tracing::error!(times, "the audit has no room for more lines: the disk is too slow, or it failed");
+                    tracing::error!(times, "the audit log queue is full: the disk is too slow, or has failed");
                 }
             }
         }
@@ -190,7 +190,7 @@ fn write(mut file: AuditFile, lines: &Receiver<Message>, progress: &Progress) {
         };
         let was_failing = progress.is_failing.swap(result.is_err(), Ordering::Relaxed);
         if let Some(error) = result.err().filter(|_| !was_failing) {
-            tracing::error!(file = %file.path().display(), %error, "cannot write the audit: lines are lost");
+            tracing::error!(file = %file.path().display(), %error, "cannot write the audit log: records are lost");
         }
     }
 }

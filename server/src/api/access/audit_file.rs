@@ -94,7 +94,7 @@ pub(super) fn check_writable(path: &Path) -> anyhow::Result<()> {
         Ok(_) => access(path, Access::WRITE_OK),
         Err(_) => access(dir, Access::WRITE_OK | Access::EXEC_OK),
     };
-    allowed.map_err(io::Error::from).with_context(|| format!("cannot write the audit to {}", path.display()))
+    allowed.map_err(io::Error::from).with_context(|| format!("cannot write the audit log to {}", path.display()))
 }
 
 #[cfg(test)]

@@ -107,7 +107,7 @@ impl Access {
         if files != present.files {
             let loaded = files.load(&self.0.settings)?;
             loaded.issuers.warn_of_useless_key_sets();
-            tracing::info!(policy = loaded.policy.digest, "took new files for the access of clients");
+            tracing::info!(policy = loaded.policy.digest, "reloaded the client access files");
             self.0.current.send_replace(Arc::new(loaded));
         }
         Ok(())

@@ -24,10 +24,14 @@ pub(super) fn forwarded_user(prefix: &Arc<str>, headers: &HeaderMap) -> Result<P
         headers.get_all(header).iter().map(name).collect()
     };
     let Ok([name]) = <[_; 1]>::try_from(names(USER, "user")?) else {
-        return Err(invalid("the certificate is of a front proxy, so the header X-Remote-User must occur once".into()));
+        return Err(invalid(
+            "the certificate belongs to a front proxy, so the header X-Remote-User must occur exactly once".into(),
+        ));
     };
     if name.len() > MAX_PRINCIPAL {
-        return Err(invalid(format!("the name in X-Remote-User and its prefix may have {MAX_PRINCIPAL} bytes")));
+        return Err(invalid(format!(
+            "the name in X-Remote-User and its prefix may have at most {MAX_PRINCIPAL} bytes"
+        )));
     }
     let credential = Credential::FrontProxy { prefix_bytes: "user:".len() + prefix.len() };
     Ok(Principal { name, groups: names(GROUP, "group")?.into(), credential, expires_at: None })

@@ -93,7 +93,8 @@ impl Access {
             Some(principal) => Ok(Some(principal)),
             None if self.accepts_all() => Ok(None),
             None => Err(reasons::CREDENTIALS_MISSING.status(
-                "this replica authenticates its callers: show a client certificate, or send a token (authorization: Bearer ...)",
+                "this replica requires authentication: present a client certificate, or send a token (authorization: \
+                 Bearer ...)",
             )),
         });
         let principal = match authenticated {
@@ -104,7 +105,7 @@ impl Access {
                         source,
                         path,
                         times,
-                        "a call without credentials would be refused if security.client.mode were \"require\""
+                        "a call without credentials would be rejected if security.client.mode were \"require\""
                     );
                 }
                 return Ok(Permissions::default());
@@ -173,6 +174,7 @@ pub(super) fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Status> {
         scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
     });
     token.map(Some).ok_or_else(|| {
-        reasons::CREDENTIALS_INVALID.status("the header authorization must occur once, and be \"Bearer \" with a token")
+        reasons::CREDENTIALS_INVALID
+            .status("the header authorization must occur once, as \"Bearer \" followed by a token")
     })
 }

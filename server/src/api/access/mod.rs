@@ -149,11 +149,11 @@ impl Access {
             (None, _) => None,
         };
         if settings.policy.is_none() {
-            tracing::info!("there is no security.client.policy: whoever is authenticated may do everything");
+            tracing::info!("there is no security.client.policy: every authenticated user has all permissions");
             for issuer in settings.jwt.iter().filter(|issuer| jwt::is_shared_issuer(&issuer.issuer)) {
                 tracing::warn!(
                     issuer = issuer.issuer,
-                    "every customer of this issuer can get a token, and may do everything here: set \
+                    "every customer of this issuer can get a token, and has all permissions here: set \
                      security.client.policy"
                 );
             }
@@ -222,7 +222,7 @@ impl Access {
             let access = self.clone();
             let apply = move || access.change_files(|files| files.with_fetched(&access.0.key_sets));
             if let Ok(Err(error)) = run_blocking(&*self.0.network.disk, apply).await {
-                tracing::error!(%error, "cannot use the keys that were fetched");
+                tracing::error!(%error, "cannot use the fetched keys");
             }
         }
     }
@@ -267,7 +267,7 @@ impl Access {
                 audit.record(&Record { allowed: true, renewals: Some(renewals), ..of_caller("renew") });
             }
             if refusals > 0 {
-                let missing = Some("these refusals came too fast to get records of their own".to_owned());
+                let missing = Some("these requests were rejected too quickly to be recorded individually".to_owned());
                 audit.record(&Record { missing, refusals: Some(refusals), ..of_caller("any") });
             }
         }
@@ -314,7 +314,7 @@ impl Access {
                 }))
             }
             Some(Ok(member @ CertificateOwner::Member(_))) => {
-                Err(invalid(format!("this port is for users, and the certificate is of {member}")))
+                Err(invalid(format!("this port is for users, and the certificate belongs to {member}")))
             }
             Some(Err(why)) => Err(invalid(why.to_owned())),
         }
@@ -324,7 +324,7 @@ impl Access {
         let (loaded, now) = (self.loaded(), self.now());
         let expired = |ago| {
             reasons::CREDENTIALS_EXPIRED
-                .status(format!("the token expired {ago} s ago: get another, and send the same again"))
+                .status(format!("the token expired {ago} s ago: get a new token, and retry the request"))
         };
         if !token.starts_with(TOKEN_PREFIX) {
             return loaded.issuers.verify(token, now).map_err(|refusal| match refusal {
@@ -334,7 +334,7 @@ impl Access {
             });
         }
         let owner = loaded.tokens.find(token);
-        let owner = owner.ok_or_else(|| reasons::CREDENTIALS_INVALID.status("the token is not known here"))?;
+        let owner = owner.ok_or_else(|| reasons::CREDENTIALS_INVALID.status("unknown token"))?;
         if let Some(expires_at) = owner.expires_at.filter(|expires_at| now >= *expires_at) {
             return Err(expired(now - expires_at));
         }

@@ -96,7 +96,7 @@ fn decide(principal: &Principal, rights: &Rights, need: &Need<'_>) -> Result<Str
         let what = match (need.namespace, need.name) {
             _ if Verb::OF_CLUSTER.contains(&need.verb) => "the cluster".to_owned(),
             (None, _) => "every namespace".to_owned(),
-            (Some(namespace), None) => format!("every lease of namespace {namespace}"),
+            (Some(namespace), None) => format!("every lease in namespace {namespace}"),
             (Some(namespace), Some(name)) => format!("{namespace}/{name}"),
         };
         let holder = need.holder.map(|holder| format!(" as holder {}", tenure_lease::quoted(holder)));
@@ -118,13 +118,14 @@ pub fn explain_policy(
     holder: Option<&str>,
 ) -> anyhow::Result<Result<String, String>> {
     let settings = crate::config::Settings::load(config)?.config.security.client;
-    let path = settings.context("the configuration has no [security] for clients: everybody may do everything")?.policy;
+    let path =
+        settings.context("the configuration has no [security] for clients: everybody has all permissions")?.policy;
     let path = path.context(
-        "the configuration names no policy (security.client.policy): whoever is authenticated may do everything",
+        "the configuration has no policy (security.client.policy): every authenticated user has all permissions",
     )?;
     let text = tenure_text::file::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let policy = Policy::parse(&text, &path)?;
-    let [user, groups @ ..] = who else { anyhow::bail!("there is no user: give --as user:NAME") };
+    let [user, groups @ ..] = who else { anyhow::bail!("no user was specified: pass --as user:NAME") };
     anyhow::ensure!(
         user.starts_with("user:") && groups.iter().all(|group| group.starts_with("group:")),
         "--as must be user:NAME, and then group:NAME for each group"
@@ -132,7 +133,7 @@ pub fn explain_policy(
     let groups = groups.iter().map(|group| Arc::from(group.as_str())).collect();
     let name = Arc::from(user.as_str());
     let principal = Principal { name, groups, credential: Credential::Certificate, expires_at: None };
-    let verb = serde_json::from_value(verb.into()).with_context(|| format!("\"{verb}\" is no verb"))?;
+    let verb = serde_json::from_value(verb.into()).with_context(|| format!("\"{verb}\" is not a verb"))?;
     let (namespace, name) = match lease.map(|lease| lease.split_once('/')) {
         None => (None, None),
         Some(Some((namespace, name))) => (Some(namespace), Some(name).filter(|name| *name != "*")),
@@ -186,7 +187,7 @@ impl Permissions {
     /// Returns the role that allows something, or an explanation of what is missing.
     pub(crate) fn explain(&self, need: &Need<'_>) -> Result<String, String> {
         match &self.0 {
-            None => Ok("this replica authenticates nobody, so everybody may do everything".to_owned()),
+            None => Ok("this replica does not authenticate clients, so everybody has all permissions".to_owned()),
             Some(caller) => caller.decide(need).map(|role| explain_role(&role)),
         }
     }
@@ -224,7 +225,7 @@ impl Permissions {
         caller.access.record_refusal(&caller.usage, record);
         if allowed {
             if let Some(times) = caller.access.0.refusals.record() {
-                tracing::warn!(missing, times, "a call would be refused if security.client.mode were \"require\"");
+                tracing::warn!(missing, times, "a call would be rejected if security.client.mode were \"require\"");
             }
             return Ok(());
         }
@@ -319,7 +320,7 @@ impl Permissions {
             let elapsed = Duration::from_secs(caller.access.now().saturating_sub(caller.began_at));
             tokio::time::sleep(until.saturating_sub(elapsed)).await;
             reasons::CREDENTIALS_EXPIRED
-                .status("the credentials of this stream are too old: begin it anew with present ones")
+                .status("the credentials of this stream are too old: reopen it with current credentials")
         };
         let lost = async {
             let mut changes = caller.access.0.current.subscribe();
@@ -328,7 +329,7 @@ impl Permissions {
                     && !caller.has_present_tokens()
                 {
                     return reasons::CREDENTIALS_EXPIRED
-                        .status("the tokens that this replica accepts have changed: begin the stream anew");
+                        .status("the tokens that this replica accepts have changed: reopen the stream");
                 }
                 if let Some(need) = &need
                     && let Err(refusal) = self.refuse_early(need)

@@ -232,7 +232,7 @@ impl Policy {
         let source = Source { text, file };
         let document: Document = source.read()?;
         if document.role.is_empty() {
-            return Err(source.error_for_file("role", "there must be at least one role: nobody could do anything"));
+            return Err(source.error_for_file("role", "there must be at least one role, or nobody has any permission"));
         }
         let mut policy = Self::everything();
         policy.digest = Sha256::digest(text).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
@@ -258,8 +258,8 @@ impl Policy {
         for (of, quota) in document.quota {
             if let Some(namespace) = of.get_ref().strip_prefix("namespace:") {
                 if namespace.contains('*') || quota != quota.of_cluster() {
-                    let message =
-                        "the quota of a namespace needs its whole name, and only leases, lease_bytes and waiters";
+                    let message = "a namespace quota needs the full name of the namespace, and may only set leases, \
+                                   lease_bytes and waiters";
                     return Err(source.error_at(&of, "quota", message));
                 }
                 of_namespaces.insert(namespace.to_owned(), quota.replicated().unwrap_or_default());
@@ -350,7 +350,7 @@ fn rules(source: &Source<'_>, role: &RoleSection) -> Result<Vec<Rule>, ConfigErr
                 VerbText::One(verb) if known.contains(verb) => verbs.push(*verb),
                 VerbText::One(verb) => {
                     let known = known.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-                    let message = format!("{verb} does not belong here; the verbs of this key are {known}");
+                    let message = format!("{verb} is not allowed here; the verbs for this key are {known}");
                     return Err(source.error_at(text, &format!("role.allow.{key}"), message));
                 }
             }
@@ -537,7 +537,11 @@ mod tests {
             ),
             (&format!("{role}allow = [{{ namespaces = [\"a*b\"], verbs = [\"get\"] }}]"), "line 3", "only at its end"),
             (&format!("{role}allow = [{{ namespaces = [\"a\"], verbs = [\"fly\"] }}]"), "line 3", "one of the verbs"),
-            (&format!("{role}allow = [{{ namespaces = [\"a\"], verbs = [\"status\"] }}]"), "line 3", "does not belong"),
+            (
+                &format!("{role}allow = [{{ namespaces = [\"a\"], verbs = [\"status\"] }}]"),
+                "line 3",
+                "is not allowed here",
+            ),
             (&format!("{role}allow = [{{ namespaces = [\"a\"] }}]"), "line 2", "each rule needs"),
             (&format!("{role}alow = []"), "alow", "did you mean `allow`"),
         ];

@@ -188,7 +188,7 @@ impl Usage {
         }
         let call = CountedCall { usage: Arc::clone(self), kind };
         let limits = [
-            (reasons::TOO_MANY_CALLS, "calls", quota.calls, "calls under way"),
+            (reasons::TOO_MANY_CALLS, "calls", quota.calls, "calls in progress"),
             (reasons::TOO_MANY_WATCHES, "watches", quota.watches, "watches"),
         ];
         let mut refusal = None;
@@ -207,7 +207,7 @@ impl Usage {
         let Some(per_second) = quota.requests_per_second else { return Ok(()) };
         self.requests.take(now, per_second).map_err(|wait| {
             reasons::TOO_MANY_REQUESTS.retried_after(
-                format!("not applied: {name} may send {per_second} calls a second to this replica"),
+                format!("not applied: {name} may send {per_second} calls per second to this replica"),
                 [("scope", "principal".to_owned()), ("limit", per_second.to_string())],
                 Some(wait),
             )
@@ -240,7 +240,7 @@ mod tests {
         assert!(refused.message().contains("user:alice may have 1 watches"), "{refused}");
         let others = [(); 2].map(|()| begin(&usage, CallKind::Other, &quota).expect("room for two"));
         let refused = begin(&usage, CallKind::Other, &quota).expect_err("a fourth call");
-        assert!(refused.message().contains("3 calls under way"), "{refused}");
+        assert!(refused.message().contains("3 calls in progress"), "{refused}");
         let renewing = [(); 3].map(|()| begin(&usage, CallKind::Renewal, &quota).expect("counted apart"));
         begin(&usage, CallKind::Renewal, &quota).expect_err("a fourth");
         drop((watch, others, renewing));

@@ -38,7 +38,7 @@ pub(super) async fn backup(service: Arc<Service>, request: Request<BackupRequest
     tokio::time::sleep(PAUSE).await;
     let take = |cluster_id: Arc<str>| Backup::take(&parts.applied_state, &cluster_id, parts.clock.wall_unix_ms());
     let backup = parts.identity.cluster_id().and_then(take);
-    let backup = backup.ok_or_else(|| status::NOT_BOOTSTRAPPED.status("this replica has no state of a cluster yet"))?;
+    let backup = backup.ok_or_else(|| status::NOT_BOOTSTRAPPED.status("this replica has no cluster state yet"))?;
     permissions.record_change(&of_cluster(Verb::Backup), "BACKUP_TAKEN", |_| {});
     let header = service.headers.at(backup.table.revision());
     let summary = BackupSummary { header, leases: backup.totals.leases, held: backup.totals.held };

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The reason in the audit for a caller that has tried to use the hold of another.
-pub(super) const HOLD_OF_ANOTHER: &str = "the hold belongs to another user";
+pub(super) const HOLD_OF_ANOTHER: &str = "the lease is held by another user";
 
 /// The caller in whose name commands are sent.
 #[derive(Clone)]

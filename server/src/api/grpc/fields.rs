@@ -30,7 +30,9 @@ impl Violations {
     pub(super) fn ms(&mut self, field: &str, given: Option<prost_types::Duration>) -> Option<u64> {
         let prost_types::Duration { seconds, nanos } = given?;
         if nanos.unsigned_abs() > 999_999_999 || (seconds > 0 && nanos < 0) || (seconds < 0 && nanos > 0) {
-            self.add(field, format!("{field} is not a valid duration ({seconds} seconds and {nanos} nanoseconds); an example of one is \"15s\""));
+            self.add(field, format!(
+                "{field} is not a valid duration ({seconds} seconds and {nanos} nanoseconds); for example, use \"15s\""
+            ));
             return None;
         }
         let (Ok(whole), Ok(part)) = (u64::try_from(seconds), u64::try_from(nanos)) else {

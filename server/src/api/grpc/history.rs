@@ -131,7 +131,7 @@ async fn find_holds(
             }
             Err(error) => tracing::warn!(
                 error = format!("{error:#}"),
-                "cannot read the history: answered with the last few holds of the lease"
+                "cannot read the history: returned only the last few holders of the lease"
             ),
         }
     }

@@ -33,7 +33,10 @@ pub(super) fn take(message: &mut v1::RenewRequest) -> Result<Vec<Item>, Status> 
     for (index, item) in message.items.iter_mut().enumerate() {
         let Some(data) = item.holder_data.take() else { continue };
         if items.len() == MAX_ITEMS {
-            violations.add("items", format!("at most {MAX_ITEMS} items may have holder_data: send more messages"));
+            violations.add(
+                "items",
+                format!("at most {MAX_ITEMS} items may have holder_data: split them across several messages"),
+            );
             break;
         }
         violations.holder_data(&format!("items[{index}]."), &data);
@@ -70,7 +73,7 @@ impl Publisher<'_> {
         if held_lease().is_none() {
             parts.reads.barrier(self.timeout).await.map_err(|error| status::read(&error))?;
         }
-        let ended = || status::HOLD_ENDED.status("the hold has ended since its renewal");
+        let ended = || status::HOLD_ENDED.status("ownership has ended since the renewal");
         let lease = held_lease().ok_or_else(ended)?;
         let key = peer::Key { namespace: lease.namespace.to_string(), name: lease.name.to_string() };
         let lease = lease_name(Some(&key));

@@ -45,7 +45,7 @@ impl Service {
     }
 
     pub(super) async fn need_version(&self, needed: u32, timeout: Duration) -> Result<(), Status> {
-        let obstacle = || "its upgrade has not been ended by `tenure cluster upgrade --finish`".to_owned();
+        let obstacle = || "its upgrade has not been completed with `tenure cluster upgrade --finish`".to_owned();
         let too_new = || status::submit(&SubmitError::TooNew { needed, obstacle: obstacle() });
         self.has_version(needed, timeout).await?.then_some(()).ok_or_else(too_new)
     }
@@ -84,7 +84,7 @@ pub(in crate::api) async fn update(
     match outcome.map_err(|none| none.into_status(&lease))?.kind {
         // Its caller would take the number of the repeat for that of its own request.
         Some(OutcomeKind::Job(answer)) if action == Action::Run && has_repeat(&answer) => Err(status::LEASE_IN_USE
-            .status(format!("job {lease} has the repeat of a run requested: wait for its end, or cancel it"))),
+            .status(format!("job {lease} already has a request to run again: wait until that run ends, or cancel it"))),
         Some(OutcomeKind::Job(answer)) => {
             Ok(v1::UpdateJobResponse { header: service.header_showing(answer.lease.as_ref()), ..answer })
         }

@@ -29,7 +29,7 @@ fn queued(position: u32, lease: Option<v1::Lease>) -> AcquireResult {
 }
 
 fn wait_moved() -> Status {
-    status::WAIT_MOVED.status("the same request now waits through another stream")
+    status::WAIT_MOVED.status("the same request is now waiting on another stream")
 }
 
 /// A call that waits in the queue of a lease.

@@ -61,20 +61,20 @@ pub(crate) fn of_gateway(refusal: tenure_gateway::Refusal) -> Status {
     match refusal {
         Refusal::Invalid { field, description } => invalid(vec![tonic_types::FieldViolation::new(field, description)]),
         Refusal::UnknownRoute(message) => UNKNOWN_CALL.status(message),
-        Refusal::ForeignOrigin => FOREIGN_ORIGIN.status("the pages of another origin may not call this API"),
+        Refusal::ForeignOrigin => FOREIGN_ORIGIN.status("web pages from another origin may not call this API"),
         Refusal::BrokenAnswer => unknown_answer(),
     }
 }
 
 /// Refuses a call, or ends a stream, because this replica is shutting down.
 pub(crate) fn shutting_down() -> Status {
-    SHUTTING_DOWN.status("this replica is shutting down; another one takes the call")
+    SHUTTING_DOWN.status("this replica is shutting down; retry on another replica")
 }
 
 /// Rejects a call, or ends a stream, because this replica sheds its clients.
 pub(crate) fn cannot_serve(why: &str) -> Status {
     NO_RAFT_LEADER.status(format!(
-        "not applied: no raft leader could be reached for several seconds ({why}); try another replica"
+        "not applied: no Raft leader could be reached for several seconds ({why}); try another replica"
     ))
 }
 
@@ -83,23 +83,23 @@ pub(crate) fn suggest_stale(status: Status) -> Status {
     if status.get_details_error_info().is_none_or(|info| info.reason != NO_RAFT_LEADER.name) {
         return status;
     }
-    NO_RAFT_LEADER.status(format!("{}; set stale to read what this replica has", status.message()))
+    NO_RAFT_LEADER.status(format!("{}; set stale to read this replica's local state", status.message()))
 }
 
 /// Refuses a call, or ends a stream, because this replica was removed.
 pub(crate) fn removed() -> Status {
-    REMOVED_FROM_CLUSTER.status("the cluster has removed this replica: another one takes the call")
+    REMOVED_FROM_CLUSTER.status("the cluster has removed this replica: retry on another replica")
 }
 
 /// Makes the status of a command that has no outcome.
 pub(crate) fn submit(error: &SubmitError) -> Status {
     match error {
-        SubmitError::Overloaded => OVERLOADED.status("not applied: the raft leader's queue is full"),
+        SubmitError::Overloaded => OVERLOADED.status("not applied: the Raft leader's queue is full"),
         SubmitError::NoLeader(waited) => {
-            NO_RAFT_LEADER.status(format!("not applied: no raft leader could be reached within {waited:?}"))
+            NO_RAFT_LEADER.status(format!("not applied: no Raft leader could be reached within {waited:?}"))
         }
         SubmitError::Unknown => {
-            OUTCOME_UNKNOWN.status("it is not known whether this was applied: the raft leader did not answer in time")
+            OUTCOME_UNKNOWN.status("it is not known whether this was applied: the Raft leader did not respond in time")
         }
         SubmitError::Stopping => shutting_down(),
         SubmitError::Removed => removed(),
@@ -118,12 +118,12 @@ pub(crate) fn submit(error: &SubmitError) -> Status {
 /// replica, the replica itself releases what the request may have been granted.
 pub(crate) fn acquire(error: &SubmitError, request_id: String, minted: bool) -> Status {
     let what_then = match (error, minted) {
-        (SubmitError::Unknown, true) => "this replica gives back what it may have been granted",
-        (SubmitError::Unknown, false) => "repeat it with the same request_id, or release it",
+        (SubmitError::Unknown, true) => "this replica will release the lease if it was granted",
+        (SubmitError::Unknown, false) => "retry it with the same request_id, or release it",
         _ => return submit(error),
     };
     OUTCOME_UNKNOWN.with(
-        format!("it is not known whether this was applied: the raft leader did not answer in time; {what_then}"),
+        format!("it is not known whether this was applied: the Raft leader did not respond in time; {what_then}"),
         [("request_id", request_id)],
     )
 }
@@ -132,21 +132,30 @@ pub(crate) fn acquire(error: &SubmitError, request_id: String, minted: bool) -> 
 pub(crate) fn read(error: &ReadError) -> Status {
     match error {
         ReadError::NoLeader(waited) => {
-            NO_RAFT_LEADER.status(format!("no raft leader could be reached within {waited:?}"))
+            NO_RAFT_LEADER.status(format!("no Raft leader could be reached within {waited:?}"))
         }
         ReadError::Removed => removed(),
         ReadError::Ahead { asked, reached } => REVISION_UNKNOWN.with(
-            format!("this cluster has no revision {asked} yet, and is at {reached}: list again, and watch after the revision of that answer"),
+            format!(
+                "this cluster has not reached revision {asked}, and is at {reached}: list again, and watch after the \
+                 revision of that response"
+            ),
             [("reached", reached.to_string())],
         ),
-        ReadError::Behind(waited) => REPLICA_BEHIND.status(format!("this replica has not applied what was asked for within {waited:?}")),
+        ReadError::Behind(waited) => {
+            REPLICA_BEHIND.status(format!("this replica has not applied the requested revision within {waited:?}"))
+        }
     }
 }
 
 /// Makes the status of a watch that would miss changes.
 pub(crate) fn compacted(compacted: Compacted) -> Status {
     REVISION_COMPACTED.with(
-        format!("{compacted}: list again and watch after the revision of that answer (the oldest that can be watched after is {})", compacted.floor),
+        format!(
+            "{compacted}: list again and watch after the revision of that response (the oldest revision to resume from \
+             is {})",
+            compacted.floor
+        ),
         [("floor", compacted.floor.to_string())],
     )
 }
@@ -161,8 +170,8 @@ pub(crate) fn watch(error: WatchError) -> Status {
         WatchError::LimitReached(WatchLimit { limit, renewals, per_source }) => {
             let watches = if renewals { "watches with include_renewals" } else { "watches" };
             TOO_MANY_WATCHES.status(match per_source {
-                false => format!("this replica has no room for more {watches} (limit: {limit})"),
-                true => format!("this replica has no room for more {watches} of yours (limit: {limit})"),
+                false => format!("this replica cannot accept more {watches} (limit: {limit})"),
+                true => format!("this replica cannot accept more {watches} from you (limit: {limit})"),
             })
         }
     }
@@ -173,59 +182,84 @@ pub(crate) fn too_many_lists(error: TooManyLists) -> Status {
     TOO_MANY_LISTS.status(match error {
         TooManyLists::InAll => format!("this replica is busy with other lists (limit: {MAX_LISTS})"),
         TooManyLists::OfSource => {
-            format!("this replica is busy with other lists of yours (limit: {MAX_LISTS_OF_SOURCE})")
+            format!("this replica is busy with other lists from you (limit: {MAX_LISTS_OF_SOURCE})")
         }
     })
 }
 
 /// Makes the status of a watch whose initial leases were dropped before the client had read them all.
 pub(crate) fn beginning_gone() -> Status {
-    TOO_MANY_LISTS.status("this replica dropped the leases that the watch begins with, because they were read too slowly or others needed the room: watch again")
+    TOO_MANY_LISTS.status(
+        "this replica dropped the initial leases of the watch, because they were read too slowly or other requests \
+         needed the memory: restart the watch",
+    )
 }
 
 /// Makes the status of a command that the lease table refused. The text names the lease as `lease` does.
 pub(crate) fn refused(refusal: peer::Refusal, lease: &str) -> Status {
     match crate::storage::wire::outcome::refusal_from_wire(refusal) {
         Some(refusal) => refusal_status(refusal, lease),
-        None => UNKNOWN_ANSWER.status("the raft leader refused this for a reason that this replica does not know"),
+        None => {
+            UNKNOWN_ANSWER.status("the Raft leader rejected the request for a reason that this replica does not know")
+        }
     }
 }
 
 pub(super) fn refusal_status(refusal: Refusal, lease: &str) -> Status {
     match refusal {
-        Refusal::Inert => RAFT_LEADER_CHANGED.status("not applied: the raft leader changed"),
-        Refusal::NotBootstrapped => NOT_BOOTSTRAPPED.status("the cluster has not been founded yet"),
+        Refusal::Inert => RAFT_LEADER_CHANGED.status("not applied: the Raft leader changed"),
+        Refusal::NotBootstrapped => NOT_BOOTSTRAPPED.status("the cluster has not been bootstrapped yet"),
         Refusal::NotFound => not_found(lease),
-        Refusal::AlreadyExists => LEASE_EXISTS.status(format!("lease {lease} exists already, and must_not_exist was set")),
-        Refusal::RevisionMismatch { current } => REVISION_MISMATCH
-            .with(format!("lease {lease} is at revision {current}, which is not the if_revision that was sent"), [("current", current.to_string())]),
-        Refusal::Changed { current } => REVISION_MISMATCH
-            .with(format!("lease {lease} is at renew_revision {current}, which is not the one that was sent"), [("current", current.to_string())]),
+        Refusal::AlreadyExists => {
+            LEASE_EXISTS.status(format!("lease {lease} already exists, and must_not_exist was set"))
+        }
+        Refusal::RevisionMismatch { current } => REVISION_MISMATCH.with(
+            format!("lease {lease} is at revision {current}, which is not the if_revision that was sent"),
+            [("current", current.to_string())],
+        ),
+        Refusal::Changed { current } => REVISION_MISMATCH.with(
+            format!("lease {lease} is at renew_revision {current}, which is not the value that was sent"),
+            [("current", current.to_string())],
+        ),
         Refusal::InUse { until } => {
-            let state = if until.is_some() { "held by somebody: release it" } else { "waited for, or a paused job with runners: stop those" };
+            let state = if until.is_some() {
+                "held: release it"
+            } else {
+                "in use by waiters, or is a paused job with runners: stop them"
+            };
             LEASE_IN_USE.status(format!("lease {lease} is {state} first, or set force"))
         }
-        Refusal::RequestMismatch => {
-            REQUEST_ID_REUSED.status(format!("this request_id was sent before for lease {lease} and this holder, with other parameters"))
-        }
-        Refusal::NamespaceFull { limit } => {
-            NAMESPACE_FULL.with(format!("the namespace of {lease} is full ({limit} leases)"), [("limit", limit.to_string())])
-        }
-        Refusal::QueueFull { limit } => QUEUE_FULL.with(format!("the queue of lease {lease} is full ({limit} waiters)"), [("limit", limit.to_string())]),
+        Refusal::RequestMismatch => REQUEST_ID_REUSED.status(format!(
+            "this request_id was already used for lease {lease} and this holder, with different parameters"
+        )),
+        Refusal::NamespaceFull { limit } => NAMESPACE_FULL
+            .with(format!("the namespace of {lease} is full ({limit} leases)"), [("limit", limit.to_string())]),
+        Refusal::QueueFull { limit } => QUEUE_FULL
+            .with(format!("the queue of lease {lease} is full ({limit} waiters)"), [("limit", limit.to_string())]),
         Refusal::TooManyEnded { retry_ms } => TOO_MANY_ENDED.retried_after(
-            format!("more holds ended in the namespace of {lease} within five minutes than can be remembered: there is room again when the oldest are forgotten"),
+            format!(
+                "too many ownership periods ended in the namespace of {lease} within five minutes to track them all: \
+                 retry when the oldest records have expired"
+            ),
             [],
             ms(retry_ms.max(1)),
         ),
         Refusal::HeldByAnother { holder, token, left_ms } => HELD_BY_ANOTHER.with(
-            format!("nothing was changed: lease {lease} is held by {} for another {left_ms} ms unless it is renewed", quoted(&holder)),
-            [("holder", holder.as_ref().to_owned()), ("token", token.to_string()), ("expires_in_ms", left_ms.to_string())],
+            format!(
+                "nothing was changed: lease {lease} is held by {} for another {left_ms} ms unless it is renewed",
+                quoted(&holder)
+            ),
+            [
+                ("holder", holder.as_ref().to_owned()),
+                ("token", token.to_string()),
+                ("expires_in_ms", left_ms.to_string()),
+            ],
         ),
         Refusal::QuotaExceeded { scope, kind, limit } => {
             let (quota, things) = match kind {
                 QuotaKind::Leases => ("leases", "leases"),
                 QuotaKind::Bytes => ("lease_bytes", "bytes of leases"),
-                QuotaKind::Waiters => ("waiters", "places in queues"),
+                QuotaKind::Waiters => ("waiters", "queue positions"),
             };
             let (scope, whose) = match scope {
                 QuotaScope::Principal => ("principal", "you may have".to_owned()),
@@ -237,7 +271,10 @@ pub(super) fn refusal_status(refusal: Refusal, lease: &str) -> Status {
             )
         }
         Refusal::WaitedFor { waiters } => LEASE_IN_USE.with(
-            format!("nothing was changed: {waiters} others wait for lease {lease}, and each of them comes before a holder that a put declares; acquire it with wait_for instead"),
+            format!(
+                "nothing was changed: lease {lease} has {waiters} waiters, which take precedence over a holder set by \
+                 a put; acquire it with wait_for instead"
+            ),
             [("waiters", waiters.to_string())],
         ),
     }
@@ -247,13 +284,13 @@ pub(super) fn refusal_status(refusal: Refusal, lease: &str) -> Status {
 pub(super) fn shards_mismatch(asked: u32, in_use: u64, lease: &str) -> Status {
     let text = match (asked, in_use) {
         (_, 0) => {
-            format!("lease {lease} is in use and is no group of shards: use another name, or wait until it is free")
+            format!("lease {lease} is in use and is not a group of shards: use another name, or wait until it is free")
         }
         (0, _) => format!(
-            "lease {lease} is a group of {in_use} shards, which only its workers hold: join it, or use another name"
+            "lease {lease} is a group of {in_use} shards, which only its workers can hold: join it, or use another name"
         ),
         _ => format!(
-            "group {lease} has {in_use} shards and not {asked}: the number can change once all workers have stopped"
+            "group {lease} has {in_use} shards, not {asked}: the number can change once all workers have stopped"
         ),
     };
     SHARDS_MISMATCH.with(text, [("shards", in_use.to_string())])
@@ -264,11 +301,13 @@ pub(crate) fn hold_ended(ended: &v1::Ended, lease: &str) -> Status {
     let reason = ended.reason().as_str_name();
     let text = match ended.token {
         0 if ended.reason() == v1::hold::EndReason::UnknownToken => format!(
-            "nothing was changed: this request for lease {lease} is older than what is remembered of its client; send it with a new request_id"
+            "nothing was changed: this request for lease {lease} is older than the requests that the cluster still \
+             tracks for its client; send it with a new request_id"
         ),
-        0 => format!("nothing was changed: this request for lease {lease} was given up before it arrived ({reason})"),
+        0 => format!("nothing was changed: this request for lease {lease} was cancelled before it arrived ({reason})"),
         token => format!(
-            "nothing was changed by this repeat: the request was granted lease {lease} with token {token} once, and that hold is over ({reason})"
+            "nothing was changed by this retry: the request was already granted lease {lease} with token {token}, and \
+             that ownership has ended ({reason})"
         ),
     };
     HOLD_ENDED.with(text, [("token", ended.token.to_string()), ("reason", reason.to_owned())])
@@ -294,7 +333,7 @@ pub(crate) fn membership(error: &MembershipError) -> Status {
 
 /// Makes the status of a command whose outcome is of another kind than the command.
 pub(crate) fn unknown_answer() -> Status {
-    UNKNOWN_ANSWER.status("the raft leader answered something that this replica does not understand")
+    UNKNOWN_ANSWER.status("the Raft leader sent a response that this replica does not understand")
 }
 
 #[cfg(test)]

@@ -210,7 +210,7 @@ pub(crate) async fn serve_clients(
         shutdown.await;
         shutting_down.cancel();
         tokio::time::sleep(DRAIN_TIMEOUT).await;
-        tracing::warn!("closed the client port with calls still under way: they took longer than the shutdown allows");
+        tracing::warn!("closed the client port with calls still in progress: they exceeded the shutdown timeout");
     };
     tokio::select! {
         () = served => {}

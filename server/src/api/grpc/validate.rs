@@ -71,15 +71,17 @@ pub(super) fn acquire(
 /// Converts a due time to milliseconds since 1970. A fraction of a second stays one, for the rules to refuse.
 fn due_time_ms(violations: &mut Violations, due_time: prost_types::Timestamp, wall_ms: u64) -> u64 {
     let Ok(seconds @ 1..) = u64::try_from(due_time.seconds) else {
-        violations
-            .add("due_time", "due_time must be after the beginning of 1970, for example \"2026-01-31T02:30:00Z\"");
+        violations.add("due_time", "due_time must be after the start of 1970, for example \"2026-01-31T02:30:00Z\"");
         return 0;
     };
     let ahead = seconds.saturating_sub(wall_ms / 1_000);
     if ahead > MAX_DUE_AHEAD_SECONDS {
         let rule =
             format!("due_time is {ahead} s ahead of the replica's clock, and may be at most {MAX_DUE_AHEAD_SECONDS} s");
-        violations.add("due_time", format!("{rule}: ask when the run is due, and check the clocks of both machines"));
+        violations.add(
+            "due_time",
+            format!("{rule}: send the request at the scheduled time, and check the clocks of both machines"),
+        );
         return 0;
     }
     seconds * 1_000 + u64::from(due_time.nanos != 0)
@@ -305,7 +307,7 @@ pub(super) fn list(request: &v1::ListRequest) -> Result<(Query, usize), Status> 
     let selector = with_subleases_of(&mut violations, selector, &request.subleases_of, &scope);
     let selector = selector.with_kind(kind_from_wire(request.kind));
     if request.kind != 0 && selector.kind().is_none() {
-        violations.add("kind", "kind must be JOB or GROUP, or be left out");
+        violations.add("kind", "kind must be JOB or GROUP, or be omitted");
     }
     let page_size = violations.size("page_size", request.page_size, DEFAULT_AND_MAX_PAGE_SIZE);
     violations.revision("min_revision", request.min_revision);
@@ -329,7 +331,8 @@ pub(super) fn watch(request: v1::WatchRequest) -> Result<(Filter, Start, bool), 
     };
     let selector = violations.selector(&request.label_selector);
     if name.is_some() && !request.subleases_of.is_empty() {
-        violations.add("subleases_of", "subleases_of must be empty when name is given: a watch has one or the other");
+        violations
+            .add("subleases_of", "subleases_of must be empty when name is given: a watch accepts only one of them");
     }
     let selector = match name.as_deref().and_then(split_sublease) {
         Some((lease, _)) => selector.with_subleases_of(lease),

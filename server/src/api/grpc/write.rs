@@ -27,7 +27,8 @@ fn ended_by_others(outcome: Result<Outcome, NoOutcome>, lease: &str) -> Result<O
     if let Ok(Outcome { kind: Some(OutcomeKind::Refused(refusal)) }) = &outcome
         && let Some(Refusal::HeldByAnother { .. }) = refusal_from_wire(refusal.clone())
     {
-        let text = format!("nothing was changed: lease {lease} is shared; list its subleases, and name each of them");
+        let text =
+            format!("nothing was changed: lease {lease} is shared; list its subleases, and specify each of them");
         return Err(status::LEASE_IS_SHARED.status(text));
     }
     accepted(outcome, lease)
@@ -116,7 +117,11 @@ pub(in crate::api) async fn request_yield(
             Err(status::invalid(vec![FieldViolation::new("successor", rule)]))
         }
         OutcomeKind::Denied(_) => Err(status::NO_SUCH_WAITER.with(
-            format!("nothing was changed: successor {} does not wait for lease {lease}, or several users wait under that name", quoted(&successor)),
+            format!(
+                "nothing was changed: successor {} is not waiting for lease {lease}, or several users are waiting \
+                 under that name",
+                quoted(&successor)
+            ),
             [("successor", successor)],
         )),
         _ => Err(status::unknown_answer()),
@@ -144,7 +149,8 @@ pub(super) async fn complete(
             ))
         }
         OutcomeKind::Denied(_) => {
-            let rule = "token is that of a hold without a due time: acquire the lease with due_time to have a run";
+            let rule =
+                "token belongs to a grant without a scheduled time: acquire the lease with due_time to start a run";
             Err(status::invalid(vec![FieldViolation::new("token", rule)]))
         }
         _ => Err(status::unknown_answer()),

@@ -24,7 +24,7 @@ pub(super) async fn change(
     let change = Change { command, needs: &needs, edits_hold: change.edits_hold, dry_run: change.dry_run };
     match service.change(&caller.0.by, change, DEFAULT_TIMEOUT).await {
         Ok(outcome) => outcome_from_wire(outcome).map(Decision::Outcome).ok_or_else(|| {
-            StoreError::Unknown("the raft leader answered something that this replica does not understand".to_owned())
+            StoreError::Unknown("the Raft leader sent a response that this replica does not understand".to_owned())
         }),
         Err(NoOutcome::RightMissing(need, status)) => {
             Ok(Decision::RightMissing { need, missing: status.message().to_owned() })

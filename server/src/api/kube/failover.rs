@@ -57,7 +57,7 @@ pub(crate) fn failover_port(
                         // In this order, no client that dials again gets back here.
                         drop(incoming);
                         closing.cancel();
-                        tracing::warn!(%address, "closed the failover port, because this replica reaches no majority");
+                        tracing::warn!(%address, "closed the failover port, because this replica has no quorum");
                     }
                     Err(error) => {
                         if let Some(times) = failures.record() {

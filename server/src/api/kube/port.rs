@@ -139,7 +139,7 @@ pub(crate) async fn serve(
     let deadline = async {
         stopping.cancelled().await;
         tokio::time::sleep(DRAIN_TIMEOUT).await;
-        tracing::warn!("closed the port for Kubernetes clients with requests still under way");
+        tracing::warn!("closed the port for Kubernetes clients with requests still in progress");
     };
     tokio::select! {
         () = served => {}

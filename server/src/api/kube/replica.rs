@@ -91,7 +91,7 @@ impl Store for Replica {
             None => None,
             // Most updates renew a lease, and must not fail because others do much.
             Some(connection) => Some(connection.begin_call(kind == RequestKind::Update).ok_or_else(|| {
-                errors::refusal(&status::TOO_MANY_CALLS.status("too many requests from your address are under way"))
+                errors::refusal(&status::TOO_MANY_CALLS.status("too many requests from your address are in progress"))
             })?),
         };
         if let Some(holder) = connection.as_ref().filter(|_| kind == RequestKind::Update) {
@@ -110,7 +110,8 @@ impl Store for Replica {
             return Ok(());
         }
         Err(errors::refusal(&status::TOO_MANY_CALLS.status(
-            "requests from your address and their answers take too much memory; send fewer at a time, or ask for pages",
+            "requests from your address and their responses use too much memory; send fewer at a time, or use \
+             pagination",
         )))
     }
 
@@ -141,7 +142,9 @@ impl Store for Replica {
     fn explain(&self, caller: &Caller, need: &Need<'_>) -> Result<String, String> {
         let (permissions, need) = (&caller.0.by.permissions, right(need));
         match permissions.explain(&need) {
-            Err(missing) if permissions.allow(&need) => Ok(format!("{missing}, but this replica refuses nobody yet")),
+            Err(missing) if permissions.allow(&need) => {
+                Ok(format!("{missing}, but this replica does not enforce permissions yet"))
+            }
             explained => explained,
         }
     }

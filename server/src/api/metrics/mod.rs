@@ -59,11 +59,15 @@ impl Sources {
         let mut page = Page(registry.sub_registry_with_prefix("tenure"));
         page.by("build_info", "Always 1; the label has the version", "version", [(env!("CARGO_PKG_VERSION"), 1)]);
         page.gauge("supported_cluster_version", "The newest cluster version that this replica supports", VERSION);
-        page.gauge("ready", "1 while clients may use this replica", ready);
+        page.gauge("ready", "1 while this replica is ready to serve clients", ready);
         if let Some(open) = open_files {
             page.gauge("open_files", "Number of file descriptors that this process has open", open);
         }
-        page.counter("log_lines_lost", "Number of log lines that standard error did not take", log_queue::lost_lines());
+        page.counter(
+            "log_lines_lost",
+            "Number of log lines that could not be written to standard error",
+            log_queue::lost_lines(),
+        );
         self.raft(&mut page);
         self.health(&mut page);
         self.writes(&mut page);
@@ -83,14 +87,18 @@ impl Sources {
     fn raft(&self, page: &mut Page<'_>) {
         let (raft, known) = (self.consensus.progress(), self.consensus.leadership().current());
         let leads = known.raft_leader == Some(self.consensus.node_id());
-        page.gauge("is_raft_leader", "1 if this replica is the raft leader", leads);
-        page.gauge("has_raft_leader", "1 while this replica knows of a raft leader", known.raft_leader.is_some());
-        page.counter("raft_leader_changes", "Number of times that this replica has found a raft leader", known.changes);
-        page.gauge("raft_term", "The present Raft term", known.term);
+        page.gauge("is_raft_leader", "1 if this replica is the Raft leader", leads);
+        page.gauge("has_raft_leader", "1 while this replica knows of a Raft leader", known.raft_leader.is_some());
+        page.counter(
+            "raft_leader_changes",
+            "Number of times that this replica has learned of a new Raft leader",
+            known.changes,
+        );
+        page.gauge("raft_term", "The current Raft term", known.term);
         let voters = known.nodes.values().filter(|member| member.voter).count();
-        page.gauge("voters", "Number of members that vote", voters as u64);
+        page.gauge("voters", "Number of voting members", voters as u64);
         let is_voter = known.nodes.get(&self.consensus.node_id()).is_some_and(|member| member.voter);
-        page.gauge("is_voter", "1 if this replica is a member that votes", is_voter);
+        page.gauge("is_voter", "1 if this replica is a voting member", is_voter);
         page.gauge("log_last_index", "Index of the last entry in this replica's log", raft.last_log_index);
         page.gauge("snapshot_index", "Index of the last entry in this replica's newest snapshot", raft.snapshot_index);
         let syncs = self.consensus.log_syncs();
@@ -100,7 +108,7 @@ impl Sources {
             let lags = raft.peers.iter().map(|(id, peer)| (id, raft.last_log_index.saturating_sub(peer.matched_index)));
             page.by(
                 "peer_lag_entries",
-                "Number of log entries that a peer lacks; only on the raft leader",
+                "Number of log entries that a peer lacks; only on the Raft leader",
                 "node",
                 lags,
             );
@@ -108,7 +116,7 @@ impl Sources {
             for (id, ms) in raft.peers.iter().filter_map(|(id, peer)| Some((*id, peer.last_contact_ms?))) {
                 contacts.get_or_create(&[("node", id)]).set(seconds(ms));
             }
-            let help = "Seconds since a peer last answered; only on the raft leader, and absent if the peer never did";
+            let help = "Seconds since a peer last responded; only on the Raft leader, and absent if the peer never did";
             page.0.register("peer_last_contact_seconds", help, contacts);
         }
     }
@@ -117,26 +125,30 @@ impl Sources {
         let own = self.members.own_vitals();
         page.gauge("log_durable_index", "Index of the last entry that is on this replica's disk", own.durable_index);
         let age = ConstGauge::new(self.consensus.disk().0.oldest.as_secs_f64());
-        page.0.register("log_sync_age_seconds", "Age of the oldest sync of the log that has not ended, or 0", age);
+        page.0.register("log_sync_age_seconds", "Age of the oldest unfinished log sync, or 0", age);
         if let Some(free) = own.free_bytes {
             page.gauge("disk_free_bytes", "Free space on the disk of the data directory", free);
         }
         page.gauge("disk_needed_bytes", "Free space that the log and the next snapshot need", own.needed_bytes);
         let offset = ConstGauge::new(self.members.clock_offset_ms() as f64 / 1_000.0);
-        page.0.register("wall_clock_offset_seconds", "Time by which the wall clock is ahead of the majority's", offset);
+        page.0.register(
+            "wall_clock_offset_seconds",
+            "Time by which the wall clock is ahead of the clocks of a quorum",
+            offset,
+        );
         let help = "Number of times that a follower of this replica lacked entries that it had acknowledged";
         page.counter("log_reversions", help, self.consensus.log_reversions());
         if let Some(health) = self.members.progress_here() {
             let healthy = health.iter().map(|member| (member.node_id, member.problem.is_empty().into()));
-            page.by("member_healthy", "1 if a member is healthy; only on the raft leader", "node", healthy);
-            let help = "Number of healthy voters beyond a majority; only on the raft leader";
+            page.by("member_healthy", "1 if a member is healthy; only on the Raft leader", "node", healthy);
+            let help = "Number of healthy voters beyond a quorum; only on the Raft leader";
             page.0.register("failure_tolerance", help, ConstGauge::new(self.members.failure_tolerance(&health)));
         }
     }
 
     fn writes(&self, page: &mut Page<'_>) {
         let depths = ["renewals", "rest"].into_iter().zip(self.proposer.queued().map(|depth| depth as u64));
-        page.by("write_queue_depth", "Number of commands that wait to be proposed by this replica", "queue", depths);
+        page.by("write_queue_depth", "Number of commands waiting to be proposed by this replica", "queue", depths);
         let entries = self.proposer.metrics();
         page.durations(
             "write_queue_duration_seconds",
@@ -145,8 +157,7 @@ impl Sources {
         );
         page.durations("commit_duration_seconds", "Time from proposing an entry to having applied it", &entries.commit);
         page.durations("apply_duration_seconds", "Time that it took to apply an entry", &self.applied_state.applies);
-        let help =
-            "Time from the earliest deadline that an entry ends to the moment at which the raft leader applied it";
+        let help = "Time from the earliest expiry that an entry processes until the Raft leader applied the entry";
         page.durations("lease_expiry_lateness_seconds", help, &entries.lateness);
         page.counter("proposals_failed", "Number of proposed entries that were not confirmed", entries.failed.get());
     }
@@ -159,7 +170,7 @@ impl Sources {
         };
         let progress = self.applied_state.progress();
         page.gauge("applied_index", "Index of the last entry that this replica has applied", progress.index);
-        page.gauge("revision", "Number of the newest change that this replica has applied", progress.revision);
+        page.gauge("revision", "Revision of the newest change that this replica has applied", progress.revision);
         page.gauge("watch_floor_revision", "The oldest revision after which a watch can resume", floor);
         let clock = ConstGauge::new(seconds(progress.clock.0));
         page.0.register("lease_clock_seconds", "The lease clock, which advances with the log", clock);
@@ -171,23 +182,27 @@ impl Sources {
             limits.leases_per_namespace,
         );
         page.gauge("subleases_held", "Number of subleases that are held", subleases);
-        page.counter("yields", "Number of holds that were asked to yield", counts.yields);
+        page.counter("yields", "Number of holders that were asked to yield", counts.yields);
         page.counter(
             "preemptions",
-            "Number of holds that a waiter of higher priority asked to yield",
+            "Number of holders that a waiter of higher priority asked to yield",
             counts.preemptions,
         );
         page.gauge(
             "shards_without_holder",
-            "Number of shards that nobody holds, in groups that are in use or missed",
+            "Number of shards without a holder, in groups that are in use or have lost all their workers",
             unheld,
         );
-        page.counter("shard_moves", "Number of shards that went to another worker than their last one", counts.moves);
-        page.counter("runs_completed", "Number of due times that were completed", counts.completions);
+        page.counter("shard_moves", "Number of shards that moved to a different worker", counts.moves);
+        page.counter("runs_completed", "Number of scheduled runs that were completed", counts.completions);
         page.gauge("waiters", "Number of waiters in all queues", totals.waiters);
         let unelected = self.applied_state.table.read().unelected();
-        page.gauge("leases_unelected", "Number of leases that have waiters, of which none takes over", unelected);
-        page.gauge("requests_remembered", "Number of ended requests that a repeat cannot bring back", totals.ended);
+        page.gauge("leases_unelected", "Number of leases that have waiters, none of which takes over", unelected);
+        page.gauge(
+            "requests_remembered",
+            "Number of ended requests that are tracked so that a retry cannot grant them again",
+            totals.ended,
+        );
         page.gauge("watches", "Number of watches open on this replica", self.watches.open_watches() as u64);
     }
 
@@ -196,9 +211,9 @@ impl Sources {
             page.by(name, help, "port", self.ports.iter().map(|port| (port.rules.port, value(port) as u64)));
         };
         by_port("connections", "Number of connections open on a port", Port::open);
-        by_port("connections_standby", "Number of the open connections of a port that are standbys", Port::standbys);
-        by_port("connections_limit", "Greatest number of connections of a port", |port| port.rules.connections);
-        by_port("unfinished_request_bytes", "Bytes of requests that have arrived only in part", Port::unfinished);
+        by_port("connections_standby", "Number of open standby connections on a port", Port::standbys);
+        by_port("connections_limit", "Maximum number of connections on a port", |port| port.rules.connections);
+        by_port("unfinished_request_bytes", "Bytes of partially received requests", Port::unfinished);
     }
 
     fn files(&self, page: &mut Page<'_>) {
@@ -223,14 +238,14 @@ impl Sources {
             let port = |tls: &PortTls| tls.section().trim_start_matches("security.");
             page.by(name, help, "port", self.certificates.iter().filter_map(|tls| Some((port(tls), time(tls)?))));
         };
-        let help = "Time at which the certificate of a port or one of its authorities ends, in seconds since 1970";
+        let help = "Time at which the certificate of a port or one of its CAs expires, in seconds since 1970";
         // The second name is the earlier one, which alerts of users may still have.
         for name in ["certificate_expiry_timestamp_seconds", "certificate_expiry_seconds"] {
             by_port(name, help, PortTls::expires_at);
         }
-        let help = "Time at which the certificate with that end has begun, in seconds since 1970";
+        let help = "Time at which the certificate with that expiry became valid, in seconds since 1970";
         by_port("certificate_start_timestamp_seconds", help, PortTls::begins_at);
-        let help = "Time at which the revocation list of a port is to be replaced, in seconds since 1970";
+        let help = "Time at which the revocation list of a port is due for an update, in seconds since 1970";
         by_port("revocation_list_expiry_seconds", help, PortTls::next_revocation_list_at);
         page.gauge("clients_authenticated", "1 if this replica authenticates its clients", self.access.is_some());
         if let Some(access) = &self.access {
@@ -238,7 +253,7 @@ impl Sources {
             page.by("policy_info", "Always 1; the label has the digest of the policy", "digest", digest);
             let failing = access.failing_key_sets() as u64;
             page.gauge("key_sets_failing", "Number of issuers whose keys the last attempt did not fetch", failing);
-            page.counter("audit_lost", "Number of records that the audit had no room for", access.audit_lost());
+            page.counter("audit_lost", "Number of audit records that were dropped", access.audit_lost());
         }
     }
 }

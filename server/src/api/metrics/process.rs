@@ -24,11 +24,11 @@ pub(super) fn register(registry: &mut Registry, open_files: Option<u64>) {
     }
     for (name, help, value) in [
         ("threads", "Number of threads", field(20)),
-        ("start_time_seconds", "Time at which the process began, in seconds since 1970", field(22).map(start_time)),
+        ("start_time_seconds", "Time at which the process started, in seconds since 1970", field(22).map(start_time)),
         ("virtual_memory_bytes", "Size of the address space", field(23)),
         ("resident_memory_bytes", "Memory in use", field(24).map(|pages| pages * page_size() as u64)),
         ("open_fds", "Number of open file descriptors", open_files),
-        ("max_fds", "Greatest number of open file descriptors", getrlimit(Resource::Nofile).current),
+        ("max_fds", "Maximum number of open file descriptors", getrlimit(Resource::Nofile).current),
     ] {
         if let Some(value) = value {
             registry.register(format!("process_{name}"), help, ConstGauge::new(value));

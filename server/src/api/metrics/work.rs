@@ -54,21 +54,21 @@ impl Sources {
                 ));
             }
         }
-        page.by("jobs", "Number of jobs to which a state applies", "state", totals);
-        page.gauge("shards_failing", "Number of shards that have failed, and have not lasted since", failing);
+        page.by("jobs", "Number of jobs in each state", "state", totals);
+        page.gauge("shards_failing", "Number of shards that have failed and have not yet recovered", failing);
         page.counter("run_failures", "Number of runs that have failed", counts.run_failures);
+        page.counter("due_times_missed", "Number of scheduled runs that were missed unintentionally", counts.missed);
+        page.counter("due_times_given_up", "Number of scheduled runs that started and were given up", counts.given_up);
+        page.counter("due_times_skipped", "Number of scheduled runs that were skipped intentionally", counts.skipped);
         page.counter(
-            "due_times_missed",
-            "Number of due times that did not begin, although nobody meant that",
-            counts.missed,
+            "shard_failures",
+            "Number of shard ownership periods that ended in failure",
+            counts.shard_failures,
         );
-        page.counter("due_times_given_up", "Number of due times that had begun, and were given up", counts.given_up);
-        page.counter("due_times_skipped", "Number of due times that were left out on purpose", counts.skipped);
-        page.counter("shard_failures", "Number of holds of shards that have failed", counts.shard_failures);
         page.0.register("job_trouble", "Jobs that are failing, overdue or without a runner", self.named(jobs, reader));
         page.0.register(
             "group_trouble",
-            "Shards that fail or have no holder, and workers that are left out",
+            "Shards that are failing or have no holder, and workers that are excluded",
             self.named(groups, reader),
         );
     }

@@ -17,8 +17,8 @@ use crate::{
     storage::{identity::Identity, log::LogPosition},
 };
 
-const OUTDATED: &str =
-    "one of the two has missed a replacement. `tenure cluster status -o wide` shows the current members";
+const OUTDATED: &str = "one of the two replicas has missed a member replacement. \
+                        `tenure cluster status -o wide` shows the current members";
 
 /// The result of the check.
 #[derive(Debug, PartialEq, Eq)]
@@ -87,13 +87,13 @@ pub(super) fn check(metadata: &MetadataMap, identity: &Identity, known: &RaftLea
         return Verdict::Refuse(format!("this replica belongs to cluster {mine}, not to {cluster}"));
     }
     if to.0 != id {
-        return Verdict::Refuse(format!("this is node {id}, not node {}: the address on record is wrong", to.0));
+        return Verdict::Refuse(format!("this is node {id}, not node {}: the recorded address is wrong", to.0));
     }
     if to.1 != replica && identity.cluster_id().is_none() {
         let why = format!(
             "node {id} has an empty data directory, but the cluster knows it with the data directory {}. Is its volume \
              mounted? If not, stop the replica, mount the volume, and start it again. If the data is lost, remove \
-             member {id} and add it anew",
+             member {id} and add it again",
             to.1
         );
         return Verdict::NotThatReplica { cluster: cluster.to_owned(), why };
@@ -115,7 +115,7 @@ pub(super) fn check(metadata: &MetadataMap, identity: &Identity, known: &RaftLea
         }
         // A raft leader knows all members, while any other replica may be behind.
         None if known.leading.is_some() => {
-            return Verdict::Refuse(format!("node {} is not a member of this cluster (any more)", from.0));
+            return Verdict::Refuse(format!("node {} is not a member of this cluster, or was removed", from.0));
         }
         _ => {}
     }
@@ -146,7 +146,7 @@ impl CertifiedSender {
     fn check_node(&self, node: Option<u64>) -> Result<(), Status> {
         match (&self.0, node) {
             (Some(own), Some(node)) if *own != CertificateOwner::Member(node) => Err(Status::permission_denied(
-                format!("the certificate is of {own}, which cannot speak for member {node}"),
+                format!("the certificate belongs to {own}, which cannot act as member {node}"),
             )),
             _ => Ok(()),
         }

@@ -171,7 +171,7 @@ impl PeerService {
     }
 
     fn members(&self) -> Result<&Members, Status> {
-        self.members.as_ref().ok_or_else(|| Status::unimplemented("this replica has only the calls of Raft"))
+        self.members.as_ref().ok_or_else(|| Status::unimplemented("this replica serves only Raft calls"))
     }
 
     /// Checks that a call is meant for this replica and comes from a member. Returns the sender, as its certificate
@@ -347,7 +347,7 @@ impl peer_service_server::PeerService for PeerService {
     async fn get_vitals(&self, request: Request<VitalsRequest>) -> Result<Response<Vitals>, Status> {
         // The check would make this replica join a cluster whose founding may not be on any disk yet.
         if self.identity.cluster_id().is_none() {
-            return Err(Status::failed_precondition("this replica belongs to no cluster yet"));
+            return Err(Status::failed_precondition("this replica does not belong to a cluster yet"));
         }
         self.check(request.metadata(), request.extensions(), CallKind::Compare).await?;
         let vitals = self.members()?.tell_vitals(request.into_inner()).await;
@@ -387,7 +387,8 @@ impl peer_service_server::PeerService for PeerService {
     ) -> Result<Response<SetLogLevelResponse>, Status> {
         self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
         let SetLogLevelRequest { level, duration_ms } = request.into_inner();
-        let embedded = || Status::failed_precondition("it is part of another program, which decides what is logged");
+        let embedded =
+            || Status::failed_precondition("this replica is embedded in another program, which controls logging");
         let log_level = self.own.log_level.as_ref().ok_or_else(embedded)?;
         log_level.set_for(&level, Duration::from_millis(duration_ms)).map_err(Status::invalid_argument)?;
         Ok(Response::new(SetLogLevelResponse {}))

@@ -118,11 +118,11 @@ impl CallMetrics {
     }
 
     pub(crate) fn register(&self, registry: &mut Registry) {
-        registry.register("grpc_server_started", "Number of calls that have begun", self.started.clone());
+        registry.register("grpc_server_started", "Number of calls that have started", self.started.clone());
         registry.register("grpc_server_handled", "Number of calls that have ended, by code", self.handled.clone());
-        let help = "Time from the beginning of a call to its end, which for a stream is all of its life";
+        let help = "Time from the start of a call to its end, or the whole lifetime of a stream";
         registry.register("grpc_server_handling_seconds", help, self.seconds.clone());
-        let help = "Number of watches that this replica has refused or ended, by the reason of the error";
+        let help = "Number of watches that this replica has rejected or ended, by error reason";
         registry.register("tenure_watch_cancelled", help, self.watches_cancelled.clone());
     }
 }

@@ -58,7 +58,7 @@ impl Tracer {
         let Some(url) = url else { return Ok(Self::default()) };
         let exporter = SpanExporter::builder().with_http().with_endpoint(url).build();
         let exporter =
-            exporter.context("cannot make an HTTP client, which needs the public authorities (ca-certificates)")?;
+            exporter.context("cannot create an HTTP client, which needs the public CAs (ca-certificates)")?;
         let resource = Resource::builder().with_service_name("tenured").with_attributes([
             KeyValue::new("service.instance.id", node_id.to_string()),
             KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),

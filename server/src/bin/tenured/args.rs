@@ -335,7 +335,7 @@ impl Logging {
             }
             (flag, _) => log_level::parse(flag.or(configured).unwrap_or("info")),
         };
-        filter.map_err(anyhow::Error::msg).context("cannot understand the log level (--log-level or RUST_LOG)")
+        filter.map_err(anyhow::Error::msg).context("cannot parse the log level (--log-level or RUST_LOG)")
     }
 
     /// Starts logging to standard error. The arguments are the settings in the configuration file.

@@ -43,7 +43,8 @@ pub(crate) fn run(command: &Cert) -> anyhow::Result<()> {
         Cert::Init { dir } => {
             init(dir)?;
             outln!(
-                "{0}/ca.pem  give this file to every replica and client\n{0}/ca.key  keep this file secret: it can make members and users",
+                "{0}/ca.pem  give this file to every replica and client\n{0}/ca.key  keep this file secret: it can \
+                 issue member and user certificates",
                 dir.display()
             );
             return Ok(());
@@ -73,7 +74,7 @@ pub(crate) fn init(dir: &Path) -> anyhow::Result<()> {
 
 /// Makes the certificate of a member, for all of its ports. `{id}` in a name stands for the node id.
 pub(crate) fn member(signing: &Signing, cluster: &str, names: &[String], id: u64) -> anyhow::Result<String> {
-    ensure!(id > 0, "a node id is 1 or more");
+    ensure!(id > 0, "a node id must be 1 or more");
     let names = names.iter().map(|name| name.replace("{id}", &id.to_string()));
     let mut all = vec![uri(cluster, &format!("member/{id}"))?];
     for name in LOOPBACK.into_iter().map(str::to_owned).chain(names) {
@@ -108,7 +109,7 @@ fn uri(cluster: &str, owner: &str) -> anyhow::Result<SanType> {
 fn host(name: &str) -> anyhow::Result<SanType> {
     Ok(match name.parse::<IpAddr>() {
         Ok(ip) => SanType::IpAddress(ip),
-        Err(_) => SanType::DnsName(name.try_into().with_context(|| format!("\"{name}\" is no host name"))?),
+        Err(_) => SanType::DnsName(name.try_into().with_context(|| format!("\"{name}\" is not a host name"))?),
     })
 }
 
@@ -139,8 +140,8 @@ fn sign(
 /// Reads the key of the authority in a directory.
 fn issuer(dir: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
     let path = dir.join("ca.key");
-    let key =
-        file::bytes(&path).with_context(|| format!("cannot read {}; `tenured cert init` makes it", path.display()))?;
+    let key = file::bytes(&path)
+        .with_context(|| format!("cannot read {}; `tenured cert init` creates it", path.display()))?;
     let key = KeyPair::from_pem(&file::tidy_pem(&key)).with_context(|| format!("{} has no key", path.display()))?;
     Ok(Issuer::new(authority()?, key))
 }
@@ -207,9 +208,9 @@ fn serial_number(ca: &Path, file: &Path, now: UnixTime) -> anyhow::Result<Vec<u8
         let algorithms = webpki::ALL_VERIFICATION_ALGS;
         certificate.verify_for_usage(algorithms, &authority, &[], now, usage, None, None).map(drop)
     };
-    check(KeyUsage::client_auth()).or_else(|_| check(KeyUsage::server_auth())).with_context(|| {
-        format!("{} is not a valid certificate of the authority in {}", file.display(), ca.display())
-    })?;
+    check(KeyUsage::client_auth())
+        .or_else(|_| check(KeyUsage::server_auth()))
+        .with_context(|| format!("{} is not a valid certificate from the CA in {}", file.display(), ca.display()))?;
     Ok(certificate.serial().to_vec())
 }
 
@@ -271,7 +272,7 @@ const PUBLIC: u32 = 0o644;
 fn write_new(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let file = fs::File::create_new(path);
     let mut file =
-        file.with_context(|| format!("cannot create {}; an authority is never replaced here", path.display()))?;
+        file.with_context(|| format!("cannot create {}; this command never replaces a CA", path.display()))?;
     file.set_permissions(fs::Permissions::from_mode(mode))
         .and_then(|()| file.write_all(text.as_bytes()))
         .with_context(|| format!("cannot write {}", path.display()))
@@ -321,7 +322,7 @@ mod tests {
         assert!(before.len() == 1 && before.iter().all(|entry| after.get(entry.0) == Some(entry.1)), "{after:?}");
 
         let error = revoke(&ours, &[other.join("user-alice.pem")]).expect_err("it is of another authority");
-        assert!(format!("{error:#}").contains("is not a valid certificate of the authority in"), "{error:#}");
+        assert!(format!("{error:#}").contains("is not a valid certificate from the CA in"), "{error:#}");
         assert_eq!(revoked_before(&list).expect("a list"), after);
     }
 }

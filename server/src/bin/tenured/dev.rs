@@ -219,8 +219,8 @@ fn announce(args: &Dev, members: &[Addresses], data_dir: &Path, kubeconfig: &Pat
         let [ca, cert, key] =
             ["ca.pem", &format!("user-{USER}.pem"), &format!("user-{USER}.key")].map(|file| word(&dir.join(file)));
         outln!(
-            "\nClients need a certificate. Store that of user {USER} for the command line:\n  \
-             tenure context add dev{flags} --ca {ca} --cert {cert} --key {key}"
+            "\nClients need a certificate. Store the certificate of user {USER} for the command line:\n  tenure \
+             context add dev{flags} --ca {ca} --cert {cert} --key {key}"
         );
         outln!("The console asks for the token in {}.", token.display());
         flags = " --context dev".to_owned();

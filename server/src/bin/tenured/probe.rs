@@ -25,7 +25,7 @@ pub(crate) fn ready(addr: &str, timeout: Duration) -> anyhow::Result<()> {
             connected.unwrap_or_else(|late| Err(late.into())).with_context(|| format!("cannot connect to {addr}"))?;
         let (status, body) =
             time::timeout(timeout, ask(stream, addr)).await.unwrap_or_else(|late| Err(late.into())).with_context(
-                || format!("no answer from {addr}; --addr must be the HTTP port, which is 7402 by default"),
+                || format!("no response from {addr}; --addr must be the HTTP port, which is 7402 by default"),
             )?;
         let reason = if body.is_empty() { status.to_string().into() } else { String::from_utf8_lossy(&body) };
         ensure!(status == StatusCode::OK, "{addr} is not ready: {}", reason.trim());

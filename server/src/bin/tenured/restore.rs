@@ -64,9 +64,10 @@ pub(crate) fn recover(args: &Recover) -> anyhow::Result<()> {
         return Ok(());
     }
     let members = Vec::from_iter(survivors.recover(&args.survivors, args.quarantine.no_quarantine)?);
-    outln!("recovered: nodes {members:?} found a new cluster, once each of them is recovered and started.");
+    outln!("recovered: nodes {members:?} bootstrap a new cluster once each of them is recovered and started.");
     outln!(
-        "Empty the data directories of all other members before they start again: together they would be the old cluster."
+        "Empty the data directories of all other members before they start again: together they would form the old \
+         cluster."
     );
     outln!("Also delete bootstrap = true from their configuration, or they bootstrap a second cluster.");
     explain_holds(&args.quarantine);
@@ -81,12 +82,12 @@ fn warn(warning: Option<String>) {
 
 fn explain_holds(quarantine: &Quarantine) {
     if quarantine.no_quarantine {
-        outln!("All holds end, and their leases are free at once.");
+        outln!("All holders lose their leases, which are free immediately.");
     } else {
-        outln!("All holds end, and each of their leases is granted to nobody for its full duration.");
+        outln!("All holders lose their leases, and nobody can acquire each of these for its full duration.");
     }
     outln!(
-        "Holds that the old cluster granted later are not known. If their holders use no fencing tokens, start only when the\n\
-         longest duration in use has passed since the old cluster stopped."
+        "Grants that the old cluster made later are not known. If their holders use no fencing tokens, start only when \
+         the\nlongest duration in use has passed since the old cluster stopped."
     );
 }

@@ -94,11 +94,11 @@ pub(crate) fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
         // This has a thread, because the runtime itself waits for the disk when it ends.
         let _ = std::thread::Builder::new().spawn(|| {
             std::thread::sleep(STOP_TIMEOUT);
-            tracing::error!("the replica has not stopped within {STOP_TIMEOUT:?}, so it exits: look at its disk");
+            tracing::error!("the replica has not stopped within {STOP_TIMEOUT:?}, so it is exiting: check its disk");
             exit(1);
         });
         let name = next().await;
-        tracing::warn!("received {name} again: exiting at once");
+        tracing::warn!("received {name} again: exiting immediately");
         exit(130);
     });
     Ok(async move {
@@ -119,10 +119,10 @@ fn reload_signal(args: Serve, started_with: Settings, supervision: Supervision) 
     let notified = Arc::clone(&reload);
     tokio::spawn(async move {
         while hangup.recv().await.is_some() {
-            tracing::info!("received SIGHUP: reading the configuration, the certificates and the policy again");
+            tracing::info!("received SIGHUP: reloading the configuration, the certificates and the policy");
             notified.notify_waiters();
             if let Err(error) = reconfigure(&args, &started_with, &supervision).await {
-                tracing::error!("the configuration stays as it was: {error:#}");
+                tracing::error!("keeping the previous configuration: {error:#}");
             }
         }
     });

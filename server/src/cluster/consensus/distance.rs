@@ -109,9 +109,9 @@ impl Samples {
             self.has_warned = true;
             tracing::warn!(
                 round_trip = ?self.measured.shortest.unwrap_or_default(),
-                "a replica is too far away for the timing, so votes may come too late. Up to a round trip of 500ms, \
-                 remove the section [raft] on every replica. Beyond that, set raft.election_min to three round trips, \
-                 and raft.election_max to six"
+                "a replica is too far away for the Raft timing settings, so votes may come too late. Up to a round \
+                 trip of 500ms, remove the section [raft] on every replica. Beyond that, set raft.election_min to \
+                 three round trips, and raft.election_max to six"
             );
         }
     }

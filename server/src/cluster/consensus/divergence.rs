@@ -66,8 +66,8 @@ impl Acknowledged {
             tracing::error!(
                 peer = self.peer,
                 acknowledged,
-                "the log of a member has gone back, and it gets the missing entries again. Its machine was set back to \
-                 an older copy, or its disk loses writes. Together with one more failure, that can give a lease to two \
+                "a member has lost log entries, which are being sent to it again. Its machine was restored from an \
+                 older copy, or its disk loses writes. Combined with one more failure, this can give a lease to two \
                  holders: replace a replica instead of restoring it"
             );
         }
@@ -106,8 +106,8 @@ impl Consensus {
             let node = leader.node_id;
             if self.is_voter(node, sender) || bug!("bug_diverges_for_any_sender") {
                 self.stop_as_diverged(&format!(
-                    "the raft leader, node {node}, contradicts what is committed here: it has entry {there}, and this \
-                     replica has applied entry {here}. Another member was set back to an older copy, so the cluster \
+                    "the Raft leader, node {node}, contradicts what is committed here: it has entry {there}, and this \
+                     replica has applied entry {here}. Another member was restored from an older copy, so the cluster \
                      has lost changes that it had acknowledged"
                 ));
             } else if self.inner.distrusted_leader.lock().replace(*leader) != Some(*leader) {

@@ -37,7 +37,7 @@ pub(super) async fn exchange(mut client: PeerClient, heartbeat: Heartbeat, patie
         // A stream that is dropped before its end is reset.
         answers.message().await.map(|_| answer)
     };
-    let answer = timeout(patience, call).await.map_err(|_| "no answer in time")?;
+    let answer = timeout(patience, call).await.map_err(|_| "no response in time")?;
     let answer = answer.map_err(|status| describe(&status))?.ok_or("the peer ended the stream")?;
     wire::appended_from(answer).map_err(|error| error.to_string())
 }
@@ -46,7 +46,8 @@ pub(super) async fn exchange(mut client: PeerClient, heartbeat: Heartbeat, patie
 /// a heartbeat would.
 pub(super) async fn probe(mut client: PeerClient, request: pb::VoteRequest, own: Vote, patience: Duration) -> Answer {
     let call = client.pre_vote(request);
-    let answer = timeout(patience, call).await.map_err(|_| "no answer in time")?.map_err(|status| describe(&status))?;
+    let answer =
+        timeout(patience, call).await.map_err(|_| "no response in time")?.map_err(|status| describe(&status))?;
     let theirs = wire::vote_response_from(answer.into_inner()).map_err(|error| error.to_string())?.vote;
     Ok(if theirs.leader_id() > own.leader_id() { Err(AppendError::HigherVote(theirs)) } else { Ok(None) })
 }

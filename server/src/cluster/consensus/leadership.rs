@@ -125,7 +125,7 @@ impl LeadershipMonitor {
                     term = new.term,
                     raft_leader = new.raft_leader,
                     stall = new.stall.map(tracing::field::debug),
-                    "raft leader changed"
+                    "Raft leader changed"
                 );
             }
             if changed {

@@ -83,7 +83,7 @@ use crate::{
 pub(crate) enum ProposeError {
     /// The entry was not proposed, or was proposed and can never be committed. It is safe to send it again to whichever
     /// replica leads.
-    #[error("this replica is not the raft leader")]
+    #[error("this replica is not the Raft leader")]
     NotLeader,
     /// The entry may or may not be committed.
     #[error("it is not known whether the entry was committed")]
@@ -96,7 +96,7 @@ pub(crate) enum ProposeError {
 /// The reason for which Raft did not change the members, or the raft leader.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChangeMembersError {
-    #[error("this replica is not the raft leader")]
+    #[error("this replica is not the Raft leader")]
     NotLeader,
     #[error("{0}")]
     Refused(String),

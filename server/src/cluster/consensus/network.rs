@@ -179,7 +179,7 @@ impl Link {
                 return Ok(response.into_inner());
             }
             Ok(Err(status)) => describe(&status),
-            Err(_) => "no answer in time".to_owned(),
+            Err(_) => "no response in time".to_owned(),
         };
         Err(self.unreachable(Purpose::Vote, &why).into())
     }
@@ -259,7 +259,7 @@ impl AppendResponses {
         }
         let error = loop {
             match tokio::time::timeout(RESPONSE_TIMEOUT, self.responses.next()).await {
-                Err(_) if self.unanswered.any() => break "requests are not answered".to_owned(),
+                Err(_) if self.unanswered.any() => break "the peer does not respond to requests".to_owned(),
                 // No request is unanswered, so silence is normal.
                 Err(_) => {}
                 // A peer whose Raft has stopped also ends the stream like this, and without an error there would be no

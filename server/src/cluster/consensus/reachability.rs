@@ -47,7 +47,7 @@ impl Reachability {
 
     pub(super) fn up(&self, target: u64, purpose: Purpose) {
         if self.outages.lock().remove(&(target, purpose)).is_some() {
-            tracing::info!(peer = target, %purpose, "peer is back");
+            tracing::info!(peer = target, %purpose, "peer is reachable again");
         }
     }
 

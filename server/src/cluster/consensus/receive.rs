@@ -120,11 +120,11 @@ impl Consensus {
     fn check_support(&self, vote: &Vote) -> Result<(), Status> {
         // Every append would wait in memory until the disk is back, and no vote would be stored.
         if self.inner.log.access.state().is_hung() {
-            return Err(Status::unavailable("the disk of that replica hangs"));
+            return Err(Status::unavailable("the disk of that replica is unresponsive"));
         }
         if self.inner.refused_leaders.lock().contains(&vote.leader_id().node_id) {
             return Err(Status::unavailable(
-                "that replica elects another raft leader, because this one cannot serve it",
+                "that replica is electing a new Raft leader, because the current one cannot serve it",
             ));
         }
         Ok(())
@@ -205,15 +205,15 @@ impl Consensus {
     where
         S: Stream<Item = Result<pb::InstallSnapshotRequest, Status>> + Send + Unpin,
     {
-        let first = chunks.next().await.ok_or_else(|| Status::invalid_argument("a snapshot without a head"))??;
-        let head = first.head.ok_or_else(|| Status::invalid_argument("a snapshot without a head"))?;
+        let first = chunks.next().await.ok_or_else(|| Status::invalid_argument("a snapshot without a header"))??;
+        let head = first.head.ok_or_else(|| Status::invalid_argument("a snapshot without a header"))?;
         let vote = wire::vote_from(head.vote).map_err(invalid)?;
         self.inner.check_term(&vote)?;
         let meta = wire::snapshot_meta_from(head.meta.unwrap_or_default()).map_err(invalid)?;
         self.check_snapshot(sender, &vote, &meta)?;
         if head.size > MAX_SNAPSHOT_BYTES {
             return Err(Status::invalid_argument(format!(
-                "a snapshot of {} bytes was announced; at most {MAX_SNAPSHOT_BYTES} are received",
+                "a snapshot of {} bytes was announced; at most {MAX_SNAPSHOT_BYTES} are accepted",
                 head.size
             )));
         }
@@ -237,7 +237,7 @@ impl Consensus {
             .map_err(|error| Status::internal(error.to_string()))?;
         let file = adopted.map_err(|error: SnapshotError| Status::data_loss(error.to_string()))?;
         if file.meta != meta {
-            return Err(Status::invalid_argument("the snapshot is another than announced"));
+            return Err(Status::invalid_argument("the snapshot differs from the one that was announced"));
         }
         tracing::info!(path = %file.path.display(), bytes = file.size, "snapshot received");
         failpoint::pass("install_after_adopt");
@@ -251,10 +251,10 @@ impl Consensus {
     /// peer can send anything.
     fn check_snapshot(&self, sender: &str, vote: &Vote, meta: &SnapshotMeta) -> Result<(), Status> {
         let Some(last) = meta.last_log_id else {
-            return Err(Status::invalid_argument("a snapshot of nothing"));
+            return Err(Status::invalid_argument("an empty snapshot"));
         };
         if !vote.is_committed() || *last.committed_leader_id() > *vote.leader_id() {
-            return Err(Status::invalid_argument("a snapshot from after its sender's own term"));
+            return Err(Status::invalid_argument("a snapshot with a later term than its sender's"));
         }
         self.check_history(sender, vote, [last])?;
         let committed = self.inner.committed_here();

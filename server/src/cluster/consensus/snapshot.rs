@@ -56,14 +56,16 @@ pub(crate) enum SnapshotError {
     #[error("cannot use the snapshot {path}: {error}")]
     Io { path: PathBuf, error: io::Error },
     #[error(
-        "the snapshot {path} is damaged ({why}). The log before it is gone, so this replica will not start. Remove this member from the cluster, move \
-         the data directory away, and add the replica anew with an empty one (docs: replacing a replica)"
+        "the snapshot {path} is damaged ({why}). The log before it is gone, so this replica will not start. Remove \
+         this member from the cluster, move the data directory away, and add the replica again with an empty one \
+         (docs: replacing a replica)"
     )]
     Damaged { path: PathBuf, why: String },
     // No checksum covers the format, so damage to it looks the same.
     #[error(
-        "the snapshot {path} has format {format}; this build knows {FORMAT}: use a newer tenured. If no newer one has run here, the file is damaged: \
-         remove this member from the cluster, move the data directory away, and add the replica anew with an empty one"
+        "the snapshot {path} has format {format}; this build knows {FORMAT}: use a newer tenured. If no newer one has \
+         run here, the file is damaged: remove this member from the cluster, move the data directory away, and add the \
+         replica again with an empty one"
     )]
     Format { path: PathBuf, format: u32 },
     #[error(
@@ -172,7 +174,7 @@ impl Snapshots {
         let Ok(all) = self.list() else { return };
         for (_, _, path) in all.iter().rev().skip(kept) {
             if let Err(error) = self.disk.remove(path) {
-                tracing::warn!(path = %path.display(), %error, "an old snapshot stays");
+                tracing::warn!(path = %path.display(), %error, "cannot remove an old snapshot");
             }
         }
     }
@@ -306,10 +308,10 @@ impl<R: Read> Body<R> {
             let all_crc = u32::from_le_bytes(array(&mut self.input)?);
             let magic: [u8; 8] = array(&mut self.input)?;
             if crc != 0 || all != self.bytes || all_crc != self.crc || magic != MAGIC {
-                return Err(damaged("its footer does not fit its content"));
+                return Err(damaged("its footer does not match its content"));
             }
             if self.input.read(&mut [0])? != 0 {
-                return Err(damaged("there is something after its end"));
+                return Err(damaged("there is data after its end"));
             }
             self.done = true;
             return Ok(());
@@ -352,7 +354,7 @@ fn open(disk: &SharedDisk, path: &Path) -> Result<(SnapshotMeta, FileBody), Snap
     let fail = |error: io::Error| failure(path, error);
     let mut input = BufReader::with_capacity(BLOCK, disk.open(path).map_err(fail)?);
     if array(&mut input).map_err(fail)? != MAGIC {
-        return Err(fail(damaged("it does not begin like a snapshot")));
+        return Err(fail(damaged("it does not start like a snapshot")));
     }
     let format = u32::from_le_bytes(array(&mut input).map_err(fail)?);
     if format != FORMAT {
@@ -360,11 +362,11 @@ fn open(disk: &SharedDisk, path: &Path) -> Result<(SnapshotMeta, FileBody), Snap
     }
     let length = u32::from_le_bytes(array(&mut input).map_err(fail)?) as usize;
     if length > MAX_HEAD {
-        return Err(fail(damaged(format!("a head of {length} bytes"))));
+        return Err(fail(damaged(format!("a header of {length} bytes"))));
     }
     let head = bytes(&mut input, length).map_err(fail)?;
     if u32::from_le_bytes(array(&mut input).map_err(fail)?) != crc32c::crc32c(&head) {
-        return Err(fail(damaged("wrong checksum of the head")));
+        return Err(fail(damaged("wrong header checksum")));
     }
     let meta = pb::SnapshotMeta::decode(&head[..]).map_err(|error| fail(damaged(error.to_string())))?;
     let meta = wire::snapshot_meta_from(meta).map_err(|error| fail(damaged(error.to_string())))?;
@@ -387,7 +389,7 @@ pub(crate) fn verify(disk: &SharedDisk, path: &Path) -> Result<SnapshotFile, Sna
     if path.extension().is_some_and(|extension| extension == "snap") && named != found {
         return Err(SnapshotError::Damaged {
             path: path.into(),
-            why: format!("it holds another state, {found}, than its name says"),
+            why: format!("it contains state {found}, which does not match its name"),
         });
     }
     let size = disk.size(path).map_err(|error| failure(path, error))?;

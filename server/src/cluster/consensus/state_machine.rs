@@ -129,7 +129,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let effects = self
                 .state
                 .apply(id.index(), core_leader(&id), bytes)
-                .inspect_err(|error| tracing::error!(%error, "this replica stops"))?;
+                .inspect_err(|error| tracing::error!(%error, "this replica is stopping"))?;
             self.applied(id);
             failpoint::pass("apply_after_one");
             if matches!(entry.payload, EntryPayload::Membership(_)) {

@@ -39,7 +39,7 @@ impl TermGuard {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "term {received} is too far ahead of this replica's, {own}, to be believed yet"
+            "term {received} is too far ahead of this replica's term, {own}, to be accepted yet"
         )))
     }
 }

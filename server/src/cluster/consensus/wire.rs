@@ -162,12 +162,12 @@ pub(crate) fn append_from(request: pb::AppendRequest) -> Result<AppendEntriesReq
             return Err(WireError::Wrong("entries do not follow one another"));
         }
         if id.committed_leader_id() > vote.leader_id() {
-            return Err(WireError::Wrong("an entry is newer than the raft leader that sends it"));
+            return Err(WireError::Wrong("an entry is newer than the Raft leader that sends it"));
         }
         before = Some(id);
     }
     if prev_log_id.is_some_and(|p| p.committed_leader_id() > vote.leader_id()) {
-        return Err(WireError::Wrong("the previous entry is newer than the raft leader that sends it"));
+        return Err(WireError::Wrong("the previous entry is newer than the Raft leader that sends it"));
     }
     Ok(AppendEntriesRequest {
         vote,

@@ -42,7 +42,7 @@ impl Members {
         let is_gone = self.peers.is_refused_by(id, &node).await
             || self.peers.hello(&old).await.is_ok_and(|hello| hello.replica_id != node.replica_id);
         if is_gone && self.answer_of(&node.replica_id, announced).await.is_some_and(|it| it.peer_address == announced) {
-            tracing::info!(peer = id, address = announced, "a member has left its address, and answers at another one");
+            tracing::info!(peer = id, address = announced, "a member has moved, and responds at a new address");
             self.peers.redirect(id, &node, announced.to_owned());
         }
     }
@@ -98,9 +98,9 @@ impl Members {
             return Ok(());
         }
         Err(MembershipError::Refused(format!(
-            "node {id} still answers at {on_record}, so the replica at {address} is a clone of it. To move the member, \
-             stop it before you copy its data directory. To add a member, give that another node_id and an empty data \
-             directory"
+            "node {id} still responds at {on_record}, so the replica at {address} is a clone of it. To move the \
+             member, stop it before you copy its data directory. To add a member, give it a different node_id and an \
+             empty data directory"
         )))
     }
 
@@ -120,8 +120,8 @@ impl Members {
             let known = leadership.current();
             if known.raft_leader.is_none() && self.is_answered_for(&own).await {
                 return MembershipError::Refused(format!(
-                    "another process answers as node {own_id} at {}, so this replica is a clone of it. To add a member, \
-                     give that another node_id, its own addresses and an empty data directory",
+                    "another process responds as node {own_id} at {}, so this replica is a clone of it. To add a \
+                     member, give it a different node_id, its own addresses and an empty data directory",
                     own.peer_address
                 ));
             }
@@ -130,7 +130,11 @@ impl Members {
                     return refusal;
                 }
                 if failures == 0 {
-                    tracing::info!(node = own_id, advertise = ?self.advertise, "the cluster has other addresses of this replica on record: updating them");
+                    tracing::info!(
+                        node = own_id,
+                        advertise = ?self.advertise,
+                        "the cluster has outdated addresses for this replica: updating them"
+                    );
                 }
                 let announced = self.announce(&known).await;
                 failures = if announced.is_ok() { 0 } else { failures.wrapping_add(1) };
@@ -140,7 +144,7 @@ impl Members {
                     tracing::warn!(
                         %error,
                         "the addresses of this replica are not updated yet. If several replicas have moved, or nothing \
-                         refuses connections at the old address, name the new peer addresses in [[members]] of every \
+                         refuses connections at the old address, list the new peer addresses in [[members]] of every \
                          replica, and restart them"
                     );
                 }

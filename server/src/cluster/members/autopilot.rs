@@ -51,9 +51,9 @@ impl Members {
             {
                 continue;
             }
-            tracing::warn!(?change, "the autopilot changes the members");
+            tracing::warn!(?change, "the autopilot is changing the membership");
             if let Err(error) = self.change(request(change)).await {
-                tracing::warn!(%error, "the autopilot could not change the members, and will try again");
+                tracing::warn!(%error, "the autopilot could not change the membership, and will retry");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }
@@ -77,9 +77,12 @@ impl Members {
         // A disk shows that it is slow only while it syncs.
         self.examine_here().await;
         if let Some(to) = self.reports().successor_of(own_id).filter(|_| is_held_up()) {
-            tracing::error!(to, "a disk that this replica needs for a commit hangs: handing over raft leadership");
+            tracing::error!(
+                to,
+                "a disk that this replica needs for a commit is unresponsive: handing over Raft leadership"
+            );
             if let Err(error) = self.change(request(Change::TransferTo(to))).await {
-                tracing::debug!(%error, "this replica has not seen another one take over");
+                tracing::debug!(%error, "this replica has not seen another replica take over");
             }
         }
     }

@@ -40,8 +40,7 @@ impl Members {
             Some(Change::Remove(id)) => self.remove_member(id).await,
             Some(Change::TransferTo(to)) => self.hand_over((to != 0).then_some(to)).await,
             None => Err(MembershipError::Refused(
-                "the raft leader does not know this kind of change: upgrade that replica, then repeat the call"
-                    .to_owned(),
+                "the Raft leader does not know this kind of change: upgrade that replica, then retry".to_owned(),
             )),
         }
     }
@@ -55,7 +54,8 @@ impl Members {
         };
         let turn = timeout(COMMIT_TIMEOUT, waiting).await.map_err(|_| {
             MembershipError::OutcomeUnknown(format!(
-                "an earlier change of the members was not committed within {COMMIT_TIMEOUT:?}: `tenure cluster health` shows which voter it lacks"
+                "an earlier membership change was not committed within {COMMIT_TIMEOUT:?}: `tenure cluster health` \
+                 shows which voter it is waiting for"
             ))
         })?;
         Ok(turn?)
@@ -100,14 +100,14 @@ impl Members {
             Some(member) if member.node.replica_id == node.replica_id => {
                 let checked = self.refuse_clone(id, &member.node.peer_address, &node).await;
                 checked.inspect_err(|refusal| tracing::error!("{refusal}"))?;
-                tracing::info!(node = id, address, "a member has other addresses than before");
+                tracing::info!(node = id, address, "a member's addresses have changed");
                 // Links to it look the address up (cluster/consensus/network.rs), so nothing else is to be done.
                 return committed(self.consensus.update_node(id, node)).await;
             }
             Some(_) => {
                 return Err(MembershipError::Refused(format!(
-                    "node {id} is a member with another data directory than the one at {address}. If its volume is \
-                     not mounted there, mount it. Otherwise, remove the member first, then add it anew"
+                    "node {id} is a member with another data directory than the one at {address}. If its volume is not \
+                     mounted there, mount it. Otherwise, remove the member first, then add it again"
                 )));
             }
             None if hello.cluster_id.is_empty() => {}
@@ -157,7 +157,7 @@ impl Members {
         };
         timeout(CATCH_UP_TIMEOUT, caught_up).await.unwrap_or_else(|_| {
             Err(MembershipError::OutcomeUnknown(format!(
-                "node {id} is a learner and still catching up after {CATCH_UP_TIMEOUT:?}: repeat the call to go on"
+                "node {id} is a learner and still catching up after {CATCH_UP_TIMEOUT:?}: retry to continue"
             )))
         })
     }
@@ -174,7 +174,7 @@ impl Members {
         self.ask(id, &member.node, false).await;
         let unreachable = || {
             MembershipError::NewReplicaUnreachable(format!(
-                "node {id} is a learner and does not answer: repeat the call when it runs"
+                "node {id} is a learner and does not respond: retry when it is running"
             ))
         };
         match self.stays_learner(id) {
@@ -182,7 +182,8 @@ impl Members {
             Some(false) => {}
             Some(true) => {
                 return Err(MembershipError::Refused(format!(
-                    "node {id} stays a learner, because its configuration has learner = true: to make it a voter, restart it without that, and repeat the call"
+                    "node {id} stays a learner, because its configuration has learner = true: to make it a voter, \
+                     restart it without that setting, and retry"
                 )));
             }
             None => return Err(unreachable()),
@@ -223,11 +224,12 @@ impl Members {
             let silent = self.missing_for_quorum(&voters).await?;
             if !silent.is_empty() {
                 return Err(MembershipError::Refused(format!(
-                    "without node {id} the voters would be {voters:?}, and {silent:?} do not answer: the cluster would stop. Start them, or remove them first"
+                    "without node {id} the voters would be {voters:?}, and {silent:?} do not respond: the cluster \
+                     would stop. Start them, or remove them first"
                 )));
             }
             if id == self.consensus.node_id() {
-                tracing::info!(node = id, "handing over raft leadership before being removed");
+                tracing::info!(node = id, "handing over Raft leadership before being removed");
                 self.transfer(None).await?;
                 return Err(MembershipError::NotLeader);
             }
@@ -307,7 +309,7 @@ async fn committed(change: impl Future<Output = Result<(), ChangeMembersError>>)
     match timeout(COMMIT_TIMEOUT, change).await {
         Ok(result) => Ok(result?),
         Err(_) => Err(MembershipError::OutcomeUnknown(format!(
-            "the change was not committed within {COMMIT_TIMEOUT:?}, and may still be: ask for the cluster's status"
+            "the change was not committed within {COMMIT_TIMEOUT:?}, and may still be: check the cluster status"
         ))),
     }
 }

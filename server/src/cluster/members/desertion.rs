@@ -27,8 +27,8 @@ impl Members {
             tracing::warn!(
                 raft_leader = id,
                 address = known.nodes.get(&id).map(|member| &member.node.peer_address),
-                "a majority serves no clients, because new connections to or from the raft leader fail: electing \
-                 another one. `tenure cluster health` shows the link to repair"
+                "a quorum of replicas cannot serve clients, because new connections to or from the Raft leader fail: \
+                 electing a new Raft leader. `tenure cluster health` shows the link to repair"
             );
         }
     }

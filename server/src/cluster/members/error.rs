@@ -11,10 +11,10 @@ use crate::cluster::{consensus::ChangeMembersError, peer::PeerError};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MembershipError {
     /// Nothing was changed: only the raft leader can, and this replica is not it.
-    #[error("this replica is not the raft leader")]
+    #[error("this replica is not the Raft leader")]
     NotLeader,
     /// Nothing was changed: no raft leader took the change within this time.
-    #[error("no raft leader took the change within {0:?}: try again")]
+    #[error("no Raft leader accepted the change within {0:?}: try again")]
     NoRaftLeader(Duration),
     /// Nothing was changed: no member has this node id.
     #[error("node {0} is not a member")]
@@ -44,7 +44,7 @@ impl From<PeerError> for MembershipError {
         match error {
             PeerError::Refused(why) => Self::Refused(why),
             PeerError::NoAnswer(why) => Self::OutcomeUnknown(format!(
-                "the raft leader did not answer ({why}), and may have made the change: ask for the cluster's status"
+                "the Raft leader did not respond ({why}), and may have made the change: check the cluster status"
             )),
         }
     }
@@ -72,7 +72,9 @@ impl From<peer::MembershipError> for MembershipError {
             Some(Reason::Refused(why)) => Self::Refused(why),
             Some(Reason::OutcomeUnknown(why)) => Self::OutcomeUnknown(why),
             None => Self::OutcomeUnknown(
-                "the raft leader answered something that this replica does not understand: ask for the cluster's status, and upgrade this replica".to_owned(),
+                "the Raft leader sent a response that this replica does not understand: check the cluster status, and \
+                 upgrade this replica"
+                    .to_owned(),
             ),
         }
     }

@@ -108,7 +108,9 @@ impl Members {
     fn obstacle(&self, step: &Step) -> Option<String> {
         match step {
             Step::WaitToBeAdded(members) => Some(self.how_to_join(members)),
-            Step::WaitForMembers(missing) => Some(format!("it needs every initial member, and lacks {missing}")),
+            Step::WaitForMembers(missing) => {
+                Some(format!("all initial members are required, but these are missing: {missing}"))
+            }
             Step::Conflict(conflict) => Some(conflict.clone()),
             Step::WaitForInit | Step::WaitForFounder | Step::Bootstrap => None,
         }
@@ -131,7 +133,7 @@ impl Members {
                 tracing::info!(node, ?members, "waiting to be added: {}", self.how_to_join(members));
             }
             Step::WaitForMembers(missing) if poll == 0 && is_restored => {
-                tracing::info!(node, missing, "waiting for every initial member before the cluster is founded");
+                tracing::info!(node, missing, "waiting for every initial member before the cluster is bootstrapped");
             }
             Step::WaitForMembers(missing) if poll == 0 => {
                 tracing::info!(node, missing, "waiting for every initial member: {IS_VOLUME_MOUNTED}");
@@ -151,7 +153,10 @@ impl Members {
                  `tenure cluster init`"
             ),
             Step::WaitForFounder if poll == POLLS_PER_LOG_LINE - 1 => {
-                tracing::info!(node, "every initial member answers: waiting for another one to found the cluster");
+                tracing::info!(
+                    node,
+                    "every initial member responds: waiting for another member to bootstrap the cluster"
+                );
             }
             _ => {}
         }
@@ -189,7 +194,7 @@ impl Members {
         if self.identity.cluster_id().is_none() {
             self.identity.join(&fresh_cluster_id.to_string()).await?;
         }
-        tracing::info!(node = own_id, members = ?nodes.keys(), cluster = self.identity.cluster_id().as_deref(), "founding the cluster");
+        tracing::info!(node = own_id, members = ?nodes.keys(), cluster = self.identity.cluster_id().as_deref(), "bootstrapping the cluster");
         failpoint::pass("found_before_initialize");
         match table {
             Some(table) => self.consensus.initialize_with(nodes, Box::new(move |out| table.write_to(out))).await?,

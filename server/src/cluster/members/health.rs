@@ -45,7 +45,8 @@ impl Reports {
         let reached = vitals.durable_index.min(vitals.applied_index);
         Some(if let Some((other, index)) = self.disputed_by(id) {
             format!(
-                "has another lease table than node {other} after entry {index}: start all members, so that a majority decides"
+                "has a different lease table from node {other} after entry {index}: start all members, so that a \
+                 quorum can decide"
             )
         } else if self.has_slow_disk(id) {
             format!("has waited {} s for its disk to sync the log", vitals.oldest_sync_ms / 1_000)
@@ -53,7 +54,7 @@ impl Reports {
             let (free, needed) = (free >> 20, vitals.needed_bytes.div_ceil(1 << 20));
             format!("has {free} MiB free on its disk, and needs {needed} MiB for its log and its next snapshot")
         } else if vitals.snapshot_fails {
-            "cannot write a snapshot, so its log grows: look at the free space on its disk".to_owned()
+            "cannot write a snapshot, so its log grows: check the free space on its disk".to_owned()
         } else if reached < *due_index {
             format!("is at least {} entries behind", due_index - reached)
         } else if let Some(other) = self.cut_off_from(id) {
@@ -74,7 +75,7 @@ impl Reports {
     /// Describes the link on which a member cannot call another one, as the rest of a sentence about the first.
     fn broken_link(&self, id: u64, other: u64) -> Option<String> {
         let [own, theirs] = [self.members.get(&id)?, self.members.get(&other)?];
-        let need = if self.raft_leader == Some(other) { "to serve clients" } else { "if the raft leader fails" };
+        let need = if self.raft_leader == Some(other) { "to serve clients" } else { "if the Raft leader fails" };
         let mut text = format!(
             "cannot reach node {other}, which it needs {need}: let it open new connections to {}",
             theirs.peer_address
@@ -231,7 +232,7 @@ pub(super) mod tests {
             reports.members.iter_mut().for_each(|(id, report)| report.peer_address = format!("host-{id}:1"));
             reports.problem_of(3).unwrap()
         };
-        assert!(problem(&[], Some(1)).ends_with("if the raft leader fails: let it open new connections to host-2:1"));
+        assert!(problem(&[], Some(1)).ends_with("if the Raft leader fails: let it open new connections to host-2:1"));
         assert!(
             problem(&[3], Some(2))
                 .ends_with("clients: let it open new connections to host-2:1, and node 2 to host-3:1")

@@ -90,7 +90,7 @@ impl Members {
             Some(obstacle) => MembershipError::Refused(format!("cannot bootstrap the cluster: {obstacle}")),
             None => MembershipError::OutcomeUnknown(format!(
                 "the cluster has not formed within {patience:?}. Check that all initial members can connect to each \
-                 other, and repeat the command"
+                 other, and run the command again"
             )),
         })
     }

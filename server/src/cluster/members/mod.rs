@@ -165,7 +165,7 @@ impl Members {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Err("its version is too old".into()),
                 Ok(Err(status)) => Err(PeerError::from(status).to_string()),
-                Err(_) => Err("it did not answer in time".to_owned()),
+                Err(_) => Err("it did not respond in time".to_owned()),
             };
             (*id, result)
         });
@@ -205,7 +205,9 @@ impl Members {
         match tokio::time::timeout(self.peers.patience(TRANSFER_TIMEOUT), leadership.wait_for(has_changed)).await {
             Ok(Ok(now)) => Ok(now.raft_leader.unwrap_or(to)),
             _ => Err(MembershipError::OutcomeUnknown(
-                "raft leadership was handed over, but this replica does not know of a new raft leader yet: ask for the cluster's status".to_owned(),
+                "Raft leadership was handed over, but this replica does not know of a new Raft leader yet: check the \
+                 cluster status"
+                    .to_owned(),
             )),
         }
     }

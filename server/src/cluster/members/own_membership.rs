@@ -19,13 +19,13 @@ impl Members {
         match tokio::time::timeout(self.peers.patience(COMPARE_TIMEOUT), answer).await {
             Ok(Ok(known)) => {
                 if let Err(error) = self.consensus.heard_members(known.get_ref()) {
-                    tracing::debug!(peer = id, %error, "a peer sent members that cannot be read");
+                    tracing::debug!(peer = id, %error, "a peer sent a member list that cannot be decoded");
                 }
             }
             Ok(Err(status)) => {
                 tracing::debug!(peer = id, error = %PeerError::from(status), "the members were not compared");
             }
-            Err(_) => tracing::debug!(peer = id, "the members were not compared: no answer in time"),
+            Err(_) => tracing::debug!(peer = id, "the members were not compared: no response in time"),
         }
     }
 

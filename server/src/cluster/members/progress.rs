@@ -85,10 +85,11 @@ impl Members {
         let sign_of_life = match reports.witness_of(id, own_id) {
             Some(other) if !reports.calls(own_id, id) => format!("node {other} reaches it"),
             _ if self.calls_one_way(id) => "its own calls arrive".to_owned(),
-            _ => return "does not answer the raft leader".to_owned(),
+            _ => return "does not respond to the Raft leader".to_owned(),
         };
         format!(
-            "does not answer the raft leader, although {sign_of_life}: let node {own_id} open new connections to {address}"
+            "does not respond to the Raft leader, although {sign_of_life}: let node {own_id} open new connections to \
+             {address}"
         )
     }
 

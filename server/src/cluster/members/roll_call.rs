@@ -62,7 +62,7 @@ impl RollCall {
     pub(super) fn record(&mut self, id: u64, address: &str, response: Result<HelloResponse, PeerError>) {
         let problem = match response {
             Err(error) => error.to_string(),
-            Ok(hello) if hello.node_id != id => format!("node {} answers there", hello.node_id),
+            Ok(hello) if hello.node_id != id => format!("node {} responds there", hello.node_id),
             // A new cluster begins with the newest cluster version.
             Ok(hello) if hello.cluster_id.is_empty() && hello.supported_version < VERSION => {
                 "it runs an older tenured: upgrade it".to_owned()

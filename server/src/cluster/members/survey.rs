@@ -47,9 +47,9 @@ pub(super) fn supported_by(hello: &HelloResponse) -> u32 {
 
 async fn ask(peers: &Peers, id: u64, node: &Node) -> Result<Answer, &'static str> {
     let answer = tokio::time::timeout(peers.patience(ANSWER_TIMEOUT), peers.measure(id, node)).await;
-    let (hello, round_trip) = answer.ok().and_then(Result::ok).ok_or("does not answer")?;
+    let (hello, round_trip) = answer.ok().and_then(Result::ok).ok_or("does not respond")?;
     if hello.replica_id != node.replica_id {
-        return Err("runs with another data directory than the cluster knows");
+        return Err("is running with a different data directory from the one that the cluster knows");
     }
     let (supported, needed) = (supported_by(&hello), hello.needed_version.max(FIRST_VERSION));
     Ok(Answer {

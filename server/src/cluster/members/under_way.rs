@@ -34,7 +34,7 @@ impl Members {
             }
         }
         let transfer = self.consensus.transfer_under_way();
-        operations.extend(transfer.map(|to| format!("raft leadership is being handed to node {to}")));
+        operations.extend(transfer.map(|to| format!("Raft leadership is being handed to node {to}")));
         operations
     }
 
@@ -47,10 +47,10 @@ impl Members {
             // A replica of an earlier release becomes a voter only while the call lasts.
             Ok(Err(status)) if status.code() == Code::Unimplemented => return Ok(()),
             Ok(Err(status)) => PeerError::from(status).to_string(),
-            Err(_) => "no answer in time".to_owned(),
+            Err(_) => "no response in time".to_owned(),
         };
         Err(MembershipError::NewReplicaUnreachable(format!(
-            "node {id} at {} has not stored its role ({why}): look at its address and its disk, and repeat the call",
+            "node {id} at {} has not stored its role ({why}): check its address and its disk, and retry",
             node.peer_address
         )))
     }
@@ -73,7 +73,7 @@ impl Members {
                 continue;
             };
             if let Err(error) = result {
-                tracing::warn!(%error, "a change of the members is not finished yet");
+                tracing::warn!(%error, "a membership change is not finished yet");
             }
         }
     }

@@ -242,8 +242,8 @@ impl Members {
             self.ask_others(|_| false).await;
             if let Some(index) = self.reports().outvoted_at(self.consensus.node_id()) {
                 self.consensus.stop_as_diverged(&format!(
-                    "after entry {index}, this replica has another lease table than the majority. Its data or its \
-                     memory is damaged, or a member was set back to an older copy"
+                    "after entry {index}, this replica has a different lease table from the quorum. Its data or its \
+                     memory is damaged, or a member was restored from an older copy"
                 ));
             }
             // A replica that has just found a raft leader begins to serve, and needs the time of the others soon.

@@ -291,7 +291,7 @@ impl Peers {
         let mut client = PeerServiceClient::new(channel).max_decoding_message_size(64 << 10);
         let answer = tokio::time::timeout(HELLO_TIMEOUT, client.hello(HelloRequest {})).await;
         Ok(answer
-            .map_err(|_| PeerError::NoAnswer(format!("{addr} did not answer within {HELLO_TIMEOUT:?}")))??
+            .map_err(|_| PeerError::NoAnswer(format!("{addr} did not respond within {HELLO_TIMEOUT:?}")))??
             .into_inner())
     }
 

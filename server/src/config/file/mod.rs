@@ -241,7 +241,7 @@ fn check(source: &Source<'_>, mut document: Document) -> Result<Settings, Config
         return Err(source.error_at(
             &document.node_id,
             "node_id",
-            "no [[members]] section has this node_id; bootstrap = true needs a section for every founding member",
+            "no [[members]] section has this node_id; bootstrap = true needs a section for every initial member",
         ));
     }
     if let Some((_, peer)) = initial_members.iter().find(|(id, _)| *id == node_id)
@@ -309,8 +309,8 @@ fn check(source: &Source<'_>, mut document: Document) -> Result<Settings, Config
 fn scale(source: &Source<'_>, document: &Document) -> Result<Additions, ConfigError> {
     let learner = document.learner.as_ref().filter(|learner| *learner.get_ref());
     if let Some(learner) = learner.filter(|_| document.bootstrap) {
-        let message =
-            "founders are voters: remove bootstrap = true, and add this replica with add-member --learner-only";
+        let message = "initial members must be voters: remove bootstrap = true, and add this replica with add-member \
+             --learner-only";
         return Err(source.error_at(learner, "learner", message));
     }
     let connections = document.limits.connections.as_ref();
@@ -384,7 +384,7 @@ fn addresses(
     purpose: AddressUse,
 ) -> Result<Addresses, ConfigError> {
     if let Some(address) = &given.failover {
-        return Err(source.error_at(address, &format!("{section}.failover"), "belongs into the section [listen]"));
+        return Err(source.error_at(address, &format!("{section}.failover"), "belongs in the section [listen]"));
     }
     let pick = |key: &str, given: Option<Spanned<String>>, default: &str| match given {
         Some(addr) => match check_address(addr.get_ref(), purpose) {
@@ -395,7 +395,7 @@ fn addresses(
             Ok(()) => Ok(default.to_owned()),
             Err(message) => Err(source.error_for_file(
                 &format!("{section}.{key}"),
-                format!("must be set, because listen.{key} cannot be its default: {message}"),
+                format!("must be set, because listen.{key} cannot serve as its default: {message}"),
             )),
         },
     };

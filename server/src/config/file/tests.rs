@@ -102,7 +102,7 @@ fn port_for_kubernetes_is_on_unless_it_is_turned_off() {
     for (lines, said) in [
         ("[listen]\nkube = \"0.0.0.0:2\"", "`advertise.kube`: must be set"),
         ("[listen]\nkube = \"none\"", "`listen.kube`: \"none\" is not host:port"),
-        ("[listen]\nkube = \"10.0.0.1:2\"", "`listen.kube`: 10.0.0.1:2 lets other machines in"),
+        ("[listen]\nkube = \"10.0.0.1:2\"", "`listen.kube`: 10.0.0.1:2 is reachable from other machines"),
     ] {
         let text = with(lines).expect_err(lines).to_string();
         assert!(text.contains(said), "{text}");

@@ -85,7 +85,7 @@ impl Framing {
                     self.missing = u32::from_be_bytes(length) as usize;
                     if self.missing > rule.max_bytes {
                         return Err(INVALID_REQUEST.status(format!(
-                            "the request message has {} bytes; the greatest length is {}",
+                            "the request message has {} bytes; the maximum is {}",
                             self.missing, rule.max_bytes
                         )));
                     }
@@ -132,8 +132,10 @@ impl LimitedBody {
         if let Some(caller) = self.caller.as_ref().filter(|_| unfinished > 0) {
             let counted = self.unfinished.get_or_insert_with(|| UnfinishedBytes::new(caller.clone()));
             counted.add(unfinished).map_err(|full| {
-                TOO_MUCH_UNFINISHED
-                    .status(format!("not applied: unfinished requests of this {full} take too much memory; send fewer large requests at a time"))
+                TOO_MUCH_UNFINISHED.status(format!(
+                    "not applied: unfinished requests of this {full} use too much memory; send fewer large \
+                         requests at a time"
+                ))
             })?;
         }
         Ok(())
@@ -179,7 +181,7 @@ impl http_body::Body for LimitedBody {
                 let timeout = self.rule.timeout;
                 self.fail(
                     REQUEST_TOO_SLOW
-                        .status(format!("not applied: the request did not arrive whole within {timeout:?}")),
+                        .status(format!("not applied: the request was not received completely within {timeout:?}")),
                 )
             }
             Poll::Pending => Poll::Pending,

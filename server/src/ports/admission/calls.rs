@@ -70,7 +70,7 @@ where
         let call = caller.as_ref().and_then(|caller| caller.begin_call(is_priority(request.uri().path())));
         if caller.is_some() && call.is_none() {
             let refused = TOO_MANY_CALLS
-                .status("not applied: too many calls from this source address are under way at this replica");
+                .status("not applied: too many calls from this source address are in progress at this replica");
             return Box::pin(std::future::ready(Ok(refused.into_http())));
         }
         let reader = caller.as_ref().filter(|_| request.uri().path() == LIST_PATH).cloned();

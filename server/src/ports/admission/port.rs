@@ -540,7 +540,7 @@ impl Port {
                 if let Some(times) = self.log_throttle.record() {
                     let (limit, per_source) = (self.rules.connections, self.rules.per_source);
                     let handshakes_wait = conn.meets_queue;
-                    tracing::warn!(port, %source, of_source, per_source, in_all, limit, handshakes_wait, times, "refused a connection: the limit is reached, and every connection is in use");
+                    tracing::warn!(port, %source, of_source, per_source, in_all, limit, handshakes_wait, times, "rejected a connection: the limit is reached, and every connection is in use");
                 }
                 None
             }

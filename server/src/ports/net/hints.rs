@@ -32,7 +32,7 @@ pub(crate) fn load(data_dir: &Path, names: &Names) -> Hints {
         Ok(serde_json::from_reader(io::BufReader::new(File::open(&path)?.take(MAX_BYTES)))?)
     };
     let hints = read().unwrap_or_else(|error| {
-        tracing::warn!(file = %path.display(), %error, "the remembered addresses are ignored, and looked up anew");
+        tracing::warn!(file = %path.display(), %error, "ignoring the stored addresses, and resolving them again");
         Hints::new()
     });
     hints.iter().for_each(|(host, addresses)| names.remember(host, addresses));

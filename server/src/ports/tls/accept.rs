@@ -95,7 +95,7 @@ impl AcceptedStream {
                             None
                         }
                         (Some(Ok(user)), TlsRole::Peer(_)) => {
-                            Some(format!("its certificate is of {user}, not of a member"))
+                            Some(format!("its certificate belongs to {user}, not to a member"))
                         }
                         (Some(Err(why)), TlsRole::Peer(_)) => Some(why.clone()),
                         (None, TlsRole::Peer(_)) => unreachable!("the handshake requires a certificate"),
@@ -160,7 +160,7 @@ impl PortTls {
                     tokio::task::yield_now().await;
                     // Under overload, most hellos are of hedged attempts that have lost their race meanwhile.
                     if hello.io.has_ended() {
-                        return Err(io::Error::other("it was closed before its handshake was answered"));
+                        return Err(io::Error::other("it was closed during the handshake"));
                     }
                     let mut accepting = hello.into_stream(Arc::clone(&material.server)).into_fallible();
                     // The first poll computes the answer and sends it.

@@ -22,28 +22,28 @@ pub(super) fn certificate(error: &Error) -> String {
     };
     match (cause, of_webpki) {
         (CertificateError::ExpiredContext { not_after, .. }, _) => {
-            format!("the certificate or one of its chain expired at {}: get a new one", date(not_after.as_secs()))
+            format!("the certificate or one in its chain expired at {}: get a new one", date(not_after.as_secs()))
         }
         (CertificateError::NotValidYetContext { not_before, .. }, _) => format!(
-            "the certificate or one of its chain is not valid yet, and begins at {}: compare the clocks of this \
-             machine and of the authority",
+            "the certificate or one in its chain is not valid until {}: compare the clocks of this machine and of the \
+             CA",
             date(not_before.as_secs())
         ),
         (CertificateError::UnknownIssuer | CertificateError::BadSignature, _) => format!(
-            "no known authority has signed the certificate ({cause}): name its authority in ca, and let the \
-             certificates between the two follow it in its file"
+            "no trusted CA has signed the certificate ({cause}): add its CA to ca, and append any intermediate \
+             certificates to its file"
         ),
         (CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. }, _) => format!(
             "{cause}: members need the extended key usages serverAuth and clientAuth, and users need clientAuth"
         ),
         (_, Some(webpki::Error::NameConstraintViolation)) => {
-            "the name constraints of an authority do not allow the certificate (NameConstraintViolation). Constraints \
-             on URIs and on directory names cannot be checked here, and allow nothing: use an authority that has none, \
-             or only some on host names and addresses"
+            "the name constraints of a CA do not allow the certificate (NameConstraintViolation). Constraints on URIs \
+             and on directory names cannot be checked here, and allow nothing: use a CA that has no constraints, or \
+             only constraints on host names and addresses"
                 .to_owned()
         }
         (_, Some(webpki::Error::CaUsedAsEndEntity)) => {
-            "the first certificate is that of an authority: put the owner's certificate first, signed with CA:FALSE"
+            "the first certificate is a CA certificate: put the owner's certificate first, signed with CA:FALSE"
                 .to_owned()
         }
         (_, Some(webpki::Error::UnsupportedCertVersion)) => {

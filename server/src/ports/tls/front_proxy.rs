@@ -35,7 +35,9 @@ impl Authorities {
         let mut of_proxies = RootCertStore::empty();
         for authority in pem::certificates(file, &settings.ca)? {
             let added = of_proxies.add(authority);
-            added.with_context(|| format!("{} has a certificate that no authority can have", settings.ca.display()))?;
+            added.with_context(|| {
+                format!("{} has a certificate that is not a valid CA certificate", settings.ca.display())
+            })?;
         }
         let all = Arc::new(of_users.roots.iter().chain(&of_proxies.roots).cloned().collect());
         let verifier = |roots| WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider)).build();

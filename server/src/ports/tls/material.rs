@@ -118,7 +118,7 @@ impl Material {
         for authority in &authorities {
             let added = roots.add(authority.clone());
             added
-                .with_context(|| format!("{ca} has a certificate that no authority can have"))
+                .with_context(|| format!("{ca} has a certificate that is not a valid CA certificate"))
                 .in_file(&settings.ca)?;
         }
         let chain = pem::certificates(&files.cert, &settings.cert).in_file(&settings.cert)?;
@@ -136,7 +136,8 @@ impl Material {
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature))
                 if !matches!(role, TlsRole::Peer(_)) => {}
             Err(error) => {
-                let message = format!("{cert} is not valid now by {ca}: {}", explain::certificate(&error));
+                let message =
+                    format!("{cert} is not currently valid according to {ca}: {}", explain::certificate(&error));
                 return Err(FileError::new(&settings.cert, Fault::Untrusted, message));
             }
         }
@@ -209,10 +210,10 @@ impl Material {
         let message = match EndEntityCert::try_from(&self.chain[0]).and_then(verify) {
             Ok(()) => return Ok(()),
             Err(webpki::Error::RequiredEkuNotFoundContext(_)) => format!(
-                "{cert} or a certificate of its chain lacks the extended key usage clientAuth, so other members refuse \
-                 the connections of this one: get a certificate with both serverAuth and clientAuth"
+                "{cert} or a certificate in its chain lacks the extended key usage clientAuth, so other members reject \
+                 this member's connections: get a certificate with both serverAuth and clientAuth"
             ),
-            Err(_) => format!("{cert} has expired or is not valid now, so other members refuse it: get a new one"),
+            Err(_) => format!("{cert} has expired or is not valid now, so other members reject it: get a new one"),
         };
         Err(FileError::new(&self.settings.cert, Fault::Untrusted, message))
     }
@@ -226,7 +227,7 @@ impl Material {
         }
         if let Some(Validity { ends_at, .. }) = self.validity.filter(|validity| validity.ends_at < now) {
             warnings.push(format!(
-                "{cert} or one of its authorities expired at {}, so clients may refuse this replica: renew it",
+                "{cert} or one of its CAs expired at {}, so clients may reject this replica: renew it",
                 explain::date(ends_at)
             ));
         }
@@ -240,8 +241,8 @@ impl Material {
         let Some(crl) = &self.settings.crl else { return warnings };
         if self.revocations.has_list_of_unknown_signer() {
             warnings.push(format!(
-                "{} has or had a revocation list that no authority in {} has signed: it stays in force, and must stay \
-                 in the file for as long as its CA admits anyone",
+                "{} has or had a revocation list that no CA in {} has signed: it stays in force, and must stay in the \
+                 file for as long as its CA admits anyone",
                 crl.display(),
                 self.settings.ca.display()
             ));

@@ -140,7 +140,7 @@ impl PortTls {
         let (files, revocations) = reading.await??;
         let early = Duration::from_secs(files.begins_at().unwrap_or_default().saturating_sub(clock.now().as_secs()));
         if !early.is_zero() && early <= MAX_WAIT_FOR_BEGINNING {
-            tracing::info!(cert = %settings.cert.display(), ?early, "waiting for the certificate to begin");
+            tracing::info!(cert = %settings.cert.display(), ?early, "waiting for the certificate to become valid");
             tokio::time::sleep(early).await;
         }
         let (paths, its_clock) = (settings.clone(), Arc::clone(&clock));
@@ -259,7 +259,7 @@ impl PortTls {
             Err(error) => {
                 if let Some(times) = self.0.refusals.record() {
                     let error = explain::handshake(&error);
-                    tracing::warn!(addr, %error, times, "cannot make a secure connection to another replica");
+                    tracing::warn!(addr, %error, times, "cannot establish a TLS connection to another replica");
                 }
                 Err(error)
             }
@@ -282,7 +282,7 @@ impl PortTls {
     fn refuse(&self, peer: &str, why: String) -> io::Error {
         if let Some(times) = self.0.refusals.record() {
             let section = self.0.role.section();
-            tracing::warn!(peer, section, why, times, "refused a connection");
+            tracing::warn!(peer, section, why, times, "rejected a connection");
         }
         io::Error::new(io::ErrorKind::PermissionDenied, why)
     }

@@ -26,9 +26,9 @@ const SDK_HEADER: &str = "\ntenure-timeout:";
 /// A TLS record with the fatal alert `decode_error`.
 const TLS_ALERT: &[u8] = &[0x15, 3, 3, 0, 2, 2, 50];
 
-const GRPC_ADVICE: &str = "this port requires TLS: connect with the certificate of the cluster's authority, and with a \
-    client certificate or a token. In grpcurl, replace -plaintext by -cacert FILE -cert FILE -key FILE";
-const HTTP_ADVICE: &str = "this port requires TLS: begin the URL with https://\n";
+const GRPC_ADVICE: &str = "this port requires TLS: connect with the cluster's CA certificate, and with a client \
+    certificate or a token. In grpcurl, replace -plaintext with -cacert FILE -cert FILE -key FILE";
+const HTTP_ADVICE: &str = "this port requires TLS: start the URL with https://\n";
 
 /// Refuses the client, and returns when the connection may be closed.
 pub(super) async fn refuse(conn: impl AsyncRead + AsyncWrite + Unpin) {

@@ -32,7 +32,7 @@ pub(crate) async fn connect_by_host_name(
     let addr = conn.peer.clone();
     let mut roots = RootCertStore::empty();
     let (usable, _) = roots.add_parsable_certificates(authorities.iter().cloned());
-    ensure!(usable > 0, "there are no certificates of authorities that could vouch for the server: set jwks_ca");
+    ensure!(usable > 0, "there are no CA certificates with which to verify the server: set jwks_ca");
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let by_chain = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()?;
     // The balancers in front of many issuers speak only TLS 1.2.

@@ -57,7 +57,7 @@ impl PortTls {
             self.check_material_for_peers(&new)?;
         }
         self.install(new);
-        tracing::info!(section = self.section(), cert = %self.0.settings.cert.display(), "took new certificates");
+        tracing::info!(section = self.section(), cert = %self.0.settings.cert.display(), "reloaded the certificates");
         Ok(())
     }
 
@@ -71,7 +71,7 @@ impl PortTls {
             current.revocations.update(bytes, file, settings, &current.list_signers)?;
         if !revocations.has_same_lists(&current.revocations) {
             self.install(current.with_revocations(&revocations)?);
-            tracing::info!(section = self.section(), crl = %file.display(), "took new revocation lists");
+            tracing::info!(section = self.section(), crl = %file.display(), "reloaded the revocation lists");
         }
         // A file with an omission is examined again at each read, since removing the CA resolves it.
         *self.0.lists_in_use.lock() = omission.is_none().then(|| bytes.to_vec());

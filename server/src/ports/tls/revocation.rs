@@ -47,7 +47,7 @@ struct KnownList {
     signer: Signer,
 }
 
-/// What this process knows about the CA that has signed a list.
+/// The trust status of the CA that signed a revocation list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Signer {
     Trusted(CertificateDer<'static>),
@@ -188,7 +188,7 @@ impl Revocations {
 
 pub(super) fn unknown_signer(file: &Path, settings: &TlsSettings) -> FileError {
     let message = format!(
-        "{} has a revocation list that no authority in {} has signed with SHA-256 or better",
+        "{} has a revocation list that no CA in {} has signed with SHA-256 or better",
         file.display(),
         settings.ca.display()
     );
@@ -199,9 +199,9 @@ fn read_lists(bytes: &[u8], file: &Path) -> anyhow::Result<Vec<KnownList>> {
     let file = file.display();
     let lists: Vec<CertificateRevocationListDer<'_>> =
         pem::objects(bytes).with_context(|| format!("{file} is not a PEM file of revocation lists"))?;
-    ensure!(!lists.is_empty(), "{file} has no revocation list in PEM format, and is none in DER format");
+    ensure!(!lists.is_empty(), "{file} has no revocation list in PEM or DER format");
     let known = |der: &CertificateRevocationListDer<'_>| {
-        let list = List::read(der).context("it is damaged, or no revocation list").and_then(List::checked);
+        let list = List::read(der).context("it is damaged, or is not a revocation list").and_then(List::checked);
         let list = list.with_context(|| format!("{file} has a revocation list that cannot be used"))?;
         let is_empty = list.serials.is_empty();
         Ok(KnownList { der: der.as_ref().into(), next_update: list.next_update, is_empty, signer: Signer::Unknown })
@@ -254,10 +254,10 @@ impl<'a> List<'a> {
         for extension in &self.extensions {
             match extension {
                 ([0x55, 0x1d, 27], _) => bail!("it is a delta list: use the complete one"),
-                ([0x55, 0x1d, 29], _) => bail!("it is an indirect list: use a list of each authority"),
+                ([0x55, 0x1d, 29], _) => bail!("it is an indirect list: use a separate list for each CA"),
                 // These are its number, the reason and date of an entry, its scope, and the id of its authority's key.
                 ([0x55, 0x1d, 20 | 21 | 24 | 28 | 35], _) | (_, false) => {}
-                (_, true) => bail!("it has a critical extension that is not known here: get a list without it"),
+                (_, true) => bail!("it has an unsupported critical extension: get a list without it"),
             }
         }
         Ok(self)
@@ -344,8 +344,8 @@ mod tests {
         let settings = member(&authority, 1);
         let good = authority.revoke(&[], 2100);
         for (text, expected) in [
-            ("", "has no revocation list in PEM format"),
-            (&*authority.pem, "has no revocation list in PEM format"),
+            ("", "has no revocation list in PEM or DER format"),
+            (&*authority.pem, "has no revocation list in PEM or DER format"),
             (&good[..good.len() / 2], "is not a PEM file of revocation lists"),
             ("-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n", "has a revocation list that cannot be used"),
         ] {

@@ -16,7 +16,7 @@ pub fn download(source: &Path) -> anyhow::Result<Option<NamedTempFile>> {
     let Some(location) = source.to_str().and_then(|url| url.strip_prefix("s3://")) else { return Ok(None) };
     let fetch = async {
         let object = location.rsplit_once('/').filter(|(folder, name)| !folder.is_empty() && !name.is_empty());
-        let (folder, name) = object.context("name one backup, as in s3://BUCKET/FOLDER/FILE")?;
+        let (folder, name) = object.context("specify one backup, as in s3://BUCKET/FOLDER/FILE")?;
         let (bucket, prefix) = folder.split_once('/').unwrap_or((folder, ""));
         let target = BackupTarget::S3 { bucket: bucket.into(), prefix: prefix.into() };
         let (folder, _) = Folder::open(&target, &Arc::default())?;

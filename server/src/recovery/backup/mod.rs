@@ -66,7 +66,7 @@ pub(crate) struct Pieces(mpsc::Receiver<Option<Vec<u8>>>);
 impl Pieces {
     /// Returns the next piece, or `None` once the file is whole.
     pub(crate) async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
-        self.0.recv().await.ok_or_else(|| io::Error::other("the backup was not written to its end"))
+        self.0.recv().await.ok_or_else(|| io::Error::other("the backup was not written completely"))
     }
 }
 

@@ -55,7 +55,7 @@ impl BackupMetrics {
     pub(crate) fn register(&self, registry: &mut Registry) {
         let help = "Time between two scheduled backups; 0 if there is no schedule";
         registry.register("backup_interval_seconds", help, self.interval.clone());
-        let help = "Time of the newest backup that this replica has seen as raft leader, in seconds since 1970; else 0";
+        let help = "Time of the newest backup that this replica has seen as Raft leader, in seconds since 1970; else 0";
         registry.register("backup_last_success_timestamp_seconds", help, self.last_success.clone());
         registry.register("backup_failures", "Number of scheduled backups that have failed", self.failures.clone());
     }
@@ -108,7 +108,7 @@ impl Schedule {
             tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
                 let work = stopping
                     .run_until_cancelled(timeout(ATTEMPT_TIMEOUT, this.back_up_if_due(&its_settings, &unfinished)));
-                work.await.context("the replica stops")?.context("the store is too slow")?
+                work.await.context("the replica is stopping")?.context("the store is too slow")?
             })
         });
         attempt.await.unwrap_or_else(|lost| Err(lost.into())).unwrap_or_else(|error| {
@@ -162,16 +162,16 @@ impl Schedule {
         self.metrics.last_success.set(now.as_second());
         tracing::info!(to = %settings.to, name, leases, "backup written");
         let mut result = match unlisted {
-            Some(error) if written.path == folder.path => {
-                Err(anyhow::anyhow!("the new backup is written, but the old ones cannot be listed, and stay: {error}"))
-            }
+            Some(error) if written.path == folder.path => Err(anyhow::anyhow!(
+                "the new backup is written, but the old ones cannot be listed, so they were not deleted: {error}"
+            )),
             _ => Ok(settings.every),
         };
         for (_, old, folder) in earlier.iter().rev().skip(settings.keep.saturating_sub(1)) {
             // One that cannot be deleted does not keep the others.
             let deleted = folder.delete(old).await;
-            let deleted =
-                deleted.with_context(|| format!("the new backup is written, but {}/{old} stays", folder.path));
+            let deleted = deleted
+                .with_context(|| format!("the new backup is written, but {}/{old} could not be deleted", folder.path));
             result = result.and_then(|wait| deleted.map(|()| wait));
         }
         result
@@ -188,14 +188,15 @@ impl Schedule {
         now_ms: u64,
     ) -> anyhow::Result<(&'a Folder, u64)> {
         let write = async |folder: &'a Folder| {
-            let backup = Backup::take(&self.state, cluster_id, now_ms).context("the cluster is not founded yet")?;
+            let backup =
+                Backup::take(&self.state, cluster_id, now_ms).context("the cluster has not been bootstrapped yet")?;
             let leases = backup.totals.leases;
             folder.upload(name, backup.into_pieces(&*self.disk, None)).await.map(|()| (folder, leases))
         };
         let Some(escaped) = escaped else { return write(folder).await };
         tracing::warn!(
             folder = %escaped.path,
-            "an earlier version has written backups to this folder with an escaped name: they count for backup.keep"
+            "an earlier version has written backups to this folder with an escaped name: they count towards backup.keep"
         );
         match write(folder).await {
             Ok(written) => Ok(written),

@@ -45,8 +45,8 @@ impl Unfinished {
                 Err(error) => {
                     tracing::warn!(
                         %path, upload = id, %error,
-                        "the parts of a failed backup stay in the store, and the next backup tries again to abort \
-                         them: check the right s3:AbortMultipartUpload, and give the bucket a lifecycle rule"
+                        "the parts of a failed backup remain in the store, and the next backup tries again to abort \
+                         them: check the permission s3:AbortMultipartUpload, and give the bucket a lifecycle rule"
                     );
                     return;
                 }

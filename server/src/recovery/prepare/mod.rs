@@ -89,7 +89,8 @@ impl Host {
         let _lock = identity::lock(disk, data_dir)?;
         ensure!(
             identity::inspect(disk, data_dir).is_ok_and(|(_, is_member)| !is_member) && !is_prepared(disk, data_dir),
-            "the data directory {shown} is not empty, and a restore overwrites nothing: move it away, or name another one"
+            "the data directory {shown} is not empty, and a restore overwrites nothing: move it away, or specify \
+             another directory"
         );
         head.founding = Some(Founding { members: Vec::new(), no_quarantine });
         self.write_backup(data_dir, RESTORED, &head, &table.freeze())?;

@@ -58,8 +58,8 @@ struct Directory {
 impl Directory {
     fn read(host: &Host, path: &Path) -> anyhow::Result<Self> {
         let disk = &*host.disk;
-        ensure!(!is_prepared(disk, path), "it is prepared already: start its replica");
-        let (node_id, cluster_id) = identity::membership(disk, path)?.context("it has no data of a cluster")?;
+        ensure!(!is_prepared(disk, path), "it is already prepared: start its replica");
+        let (node_id, cluster_id) = identity::membership(disk, path)?.context("it has no cluster data")?;
         let lock = identity::lock(disk, path)?;
         let recovered = Recovered::inspect(&host.disk, path)?;
         let (table, progress) = applied::restore(&recovered)?;
@@ -120,12 +120,12 @@ impl Survivors {
         let mut directories = data_dirs.iter().map(read).collect::<anyhow::Result<Vec<_>>>()?;
         directories.sort_by_key(|directory| std::cmp::Reverse(directory.end()));
         let clusters: BTreeSet<_> = directories.iter().map(|directory| &directory.state.head.cluster_id).collect();
-        ensure!(clusters.len() == 1, "the directories must be of one cluster, but they are of {clusters:?}");
+        ensure!(clusters.len() == 1, "the directories must belong to one cluster, but they belong to {clusters:?}");
         let configured = configured.iter().cloned().collect();
         let this = Self { host, configured, directories, answering: Vec::new(), not_asked: Vec::new() };
         ensure!(
             this.given().len() == data_dirs.len(),
-            "two of the directories are copies of one member: name only one"
+            "two of the directories are copies of one member: specify only one"
         );
         Ok(this)
     }
@@ -183,8 +183,8 @@ impl Survivors {
     pub fn recover(self, survivors: &[u64], no_quarantine: bool) -> anyhow::Result<BTreeSet<u64>> {
         ensure!(
             self.answering.is_empty() || !self.are_a_majority_with(self.answering.len()),
-            "nothing was changed: nodes {:?} answer, so the cluster has a majority when this replica is started, and needs no recovery. If \
-             they have lost their data, stop them first",
+            "nothing was changed: nodes {:?} respond, so the cluster has a quorum when this replica is started, and \
+             needs no recovery. If they have lost their data, stop them first",
             self.answering
         );
         let (given, newest) = (self.given(), &self.directories[0]);
@@ -193,8 +193,8 @@ impl Survivors {
             || newest.members.iter().any(|(id, member)| !member.voter && !given.contains(id));
         ensure!(
             !survivors.is_empty() || !may_have_company,
-            "nothing was changed: more members than {given:?} may have survived. Name the node ids of all that have with --survivors, \
-             the same on each of them"
+            "nothing was changed: more members than {given:?} may have survived. List the node ids of all survivors \
+             with --survivors, and use the same list on each of them"
         );
         let ids = if survivors.is_empty() { given.clone() } else { survivors.iter().copied().collect() };
         ensure!(ids.is_superset(&given), "nothing was changed: --survivors must include the nodes {given:?}");
@@ -203,8 +203,8 @@ impl Survivors {
             let logged = newest.members.get(id).map(|member| &member.node.peer_address);
             let address = logged.or_else(|| self.configured.get(id)).with_context(|| {
                 format!(
-                    "nothing was changed: node {id} is no member in this log. If it was added while this replica was \
-                     down, list it in [[members]], and pass that file with --config"
+                    "nothing was changed: node {id} is not a member in this log. If it was added while this replica \
+                     was down, list it in [[members]], and pass that file with --config"
                 )
             })?;
             Ok(MemberNode { id: *id, peer_address: address.clone(), ..MemberNode::default() })
@@ -243,16 +243,16 @@ impl fmt::Display for Survivors {
             writeln!(f, "{node:<5} {term:<7} {index:<12} {written:<21} {leases:<9} {held:<9} {is_newest:<7} {path}")?;
         }
         if self.are_a_majority_with(0) {
-            writeln!(f, "\nThese are a majority of the voters, so the newest has every acknowledged entry.")?;
+            writeln!(f, "\nThese are a quorum of the voters, so the newest has every acknowledged entry.")?;
         } else {
-            writeln!(f, "\nThese are no majority of the voters, so acknowledged entries may be missing.")?;
+            writeln!(f, "\nThese are not a quorum of the voters, so acknowledged entries may be missing.")?;
         }
         for (id, error) in &self.not_asked {
-            writeln!(f, "Node {id} could not be asked, so make sure that it does not run ({error}).")?;
+            writeln!(f, "Node {id} could not be contacted, so make sure that it is not running ({error}).")?;
         }
         match self.answering.as_slice() {
-            [] => writeln!(f, "No other voter answers at its peer address."),
-            answering => writeln!(f, "Nodes {answering:?} answer at their peer addresses."),
+            [] => writeln!(f, "No other voter responds at its peer address."),
+            answering => writeln!(f, "Nodes {answering:?} respond at their peer addresses."),
         }
     }
 }

@@ -208,7 +208,7 @@ impl AppliedState {
             tracing::warn!(
                 before,
                 index,
-                "the cluster uses version {version}: no member can go back to a program without it"
+                "the cluster uses version {version}: no member can be downgraded to a release that does not support it"
             );
         }
     }

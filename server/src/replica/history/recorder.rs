@@ -73,7 +73,7 @@ impl Recorder {
             Ok(store) => {
                 self.store = Some(store);
                 if std::mem::take(&mut self.failure_logged) {
-                    tracing::info!("the history is recorded again");
+                    tracing::info!("resumed recording the history");
                 }
             }
             Err(error) => self.fail(&error),
@@ -99,7 +99,7 @@ impl Recorder {
             error = self.damage.take(),
             aside = %aside.display(),
             complete_since,
-            "the history is damaged: it was set aside and a new one begun; no lease is affected"
+            "the history is damaged: it was set aside and a new one was started; no lease is affected"
         );
         Store::open(&self.dir).context("cannot create a new history")
     }
@@ -117,7 +117,8 @@ impl Recorder {
             let error = format!("{error:#}");
             tracing::error!(
                 error,
-                "cannot write the history: holds that end now may be missing from it. The replica tries again; no lease is affected"
+                "cannot write the history: ownership periods that end now may be missing from it. The replica will \
+                 retry; no lease is affected"
             );
         }
         self.close_store();

@@ -172,7 +172,7 @@ impl WaiterRegistry {
         if self.shared.tickets.load(Ordering::Relaxed) > 0
             && let Err(error) = router.submit(self.keep_session(true), KEEP_SESSION_INTERVAL).await
         {
-            tracing::debug!(%error, "the session was not closed: its waiters are detached when it lapses");
+            tracing::debug!(%error, "the session was not closed: its waiters are detached when it expires");
         }
     }
 

@@ -107,7 +107,7 @@ impl Forwarder {
                 match result {
                     Ok(()) => backoff.reset(),
                     Err(error) => {
-                        tracing::debug!(raft_leader = id, error = %error.message(), "the stream to the raft leader broke");
+                        tracing::debug!(raft_leader = id, error = %error.message(), "the stream to the Raft leader broke");
                         // Commands that come during this delay fail at once, so that their senders can look for another
                         // raft leader.
                         tokio::select! {
@@ -138,7 +138,7 @@ impl Forwarder {
             tokio::select! {
                 biased;
                 message = results.message() => {
-                    let message = message?.ok_or_else(|| Status::unavailable("the raft leader ended the stream"))?;
+                    let message = message?.ok_or_else(|| Status::unavailable("the Raft leader ended the stream"))?;
                     let mut replies = ReplyBatch::new(self.clients.as_ref());
                     for result in message.results {
                         unanswered.answer(result, &mut replies)?;
@@ -228,7 +228,7 @@ impl Unanswered {
     fn answer(&mut self, result: JobResult, replies: &mut ReplyBatch<'_>) -> Result<(), Status> {
         let index = result.id.checked_sub(self.base).and_then(|index| usize::try_from(index).ok());
         let reply = index.and_then(|index| self.replies.get_mut(index)?.take());
-        let (class, reply) = reply.ok_or_else(|| Status::internal("the raft leader answered what was not asked"))?;
+        let (class, reply) = reply.ok_or_else(|| Status::internal("the Raft leader sent an unexpected response"))?;
         *self.count(class) -= 1;
         replies.send(reply, result_from_wire(result.result));
         while let Some(None) = self.replies.front() {

@@ -19,7 +19,7 @@ const MAX_AHEAD_MS: u64 = 1_000;
 
 const _: () = assert!(
     MAX_AHEAD_MS * 10 <= tenure_lease::MAX_AHEAD_MS,
-    "no stamp of a raft leader comes near what makes an entry inert"
+    "no stamp of a Raft leader comes near what makes an entry inert"
 );
 
 const NS_PER_MS: u64 = 1_000_000;

@@ -111,10 +111,10 @@ struct Shared {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SubmitError {
     /// The command was not applied, because a queue is full.
-    #[error("the raft leader's queue is full")]
+    #[error("the Raft leader's queue is full")]
     Overloaded,
     /// The command was not applied, because no raft leader could be reached in time.
-    #[error("no raft leader within {0:?}")]
+    #[error("no Raft leader within {0:?}")]
     NoLeader(Duration),
     /// The command may or may not have been applied.
     #[error("the outcome is not known")]
@@ -123,11 +123,11 @@ pub(crate) enum SubmitError {
     #[error("this replica is shutting down")]
     Stopping,
     /// The command was not applied, because the cluster has removed this replica.
-    #[error("this replica is no member of the cluster any more")]
+    #[error("this replica is no longer a member of the cluster")]
     Removed,
     /// The command was not applied, because it breaks rules of the raft leader, whose configuration may differ from
     /// this replica's.
-    #[error("the raft leader refuses it: {}", rules::describe(.0))]
+    #[error("the Raft leader rejected it: {}", rules::describe(.0))]
     Invalid(Vec<rules::Violation>),
     /// The command was not applied, because it needs a cluster version that not all members are known to support.
     #[error("this call needs cluster version {needed}, but {obstacle}")]

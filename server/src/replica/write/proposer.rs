@@ -318,7 +318,7 @@ impl Shared {
             }
             _ => LeaseClock::anchored(applied, now),
         };
-        tracing::info!(term = id.term, lease_clock_ms = applied.0, "leading: proposing from here");
+        tracing::info!(term = id.term, lease_clock_ms = applied.0, "became the Raft leader: proposing entries");
         LeaderTerm { number, id, lease_clock, policy: Policy::new() }
     }
 

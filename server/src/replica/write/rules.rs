@@ -93,8 +93,8 @@ impl Violations {
     /// Checks a lease's key. Here and below, `at` is a prefix for the names of the fields.
     pub(crate) fn key(&mut self, at: impl Display, key: Option<&peer::Key>) {
         if let Some((lease, _)) = key.and_then(|key| split_sublease(&key.name)) {
-            let rule = "name is that of a sublease, which only its lease grants and removes";
-            self.add(format!("{at}name"), format!("{rule}: name {} instead", tenure_lease::quoted(lease)));
+            let rule = "name refers to a sublease, which can only be granted and removed through its lease";
+            self.add(format!("{at}name"), format!("{rule}: specify {} instead", tenure_lease::quoted(lease)));
         }
         self.any_key(at, key);
     }
@@ -154,7 +154,7 @@ impl Violations {
     fn next_run(&mut self, next: Option<peer::NextRun>) {
         let Some(next) = next else { return };
         if next.due_ms == 0 || !next.due_ms.is_multiple_of(1_000) {
-            self.add("next.due_time", "next.due_time must be a whole second after the beginning of 1970");
+            self.add("next.due_time", "next.due_time must be a whole second after the start of 1970");
         }
         if next.due_ms.max(next.start_by_ms).max(next.finish_by_ms) > MAX_RUN_TIME_MS {
             self.add("next", "next must have no time after the year 4999");
@@ -177,7 +177,7 @@ impl Violations {
             self.add("left_out.count", "left_out.count must be at most one for each second from first to last");
         }
         if matches!(it.reason(), Reason::Unspecified | Reason::Unfinished) {
-            self.add("left_out.reason", "left_out.reason must say why these runs have not begun, such as NO_RUNNER");
+            self.add("left_out.reason", "left_out.reason must say why these runs did not start, such as NO_RUNNER");
         }
     }
 
@@ -228,7 +228,7 @@ impl Violations {
 pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec<Violation>> {
     let mut violations = Violations::default();
     if !can_be_logged(command) {
-        violations.add("command", "command is of a kind that this build does not know, or has not all of its parts");
+        violations.add("command", "command is of a kind that this build does not know, or is incomplete");
         return Err(violations.found);
     }
     violations.at_most("principal", command.principal.len(), MAX_PRINCIPAL);
@@ -254,7 +254,7 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         Some(Kind::SetLimits(it)) => set_limits(&mut violations, it),
         Some(Kind::KeepSession(_)) => {}
         Some(Kind::Bootstrap(_)) => {
-            violations.add("command", "command begins a cluster, which only the raft leader itself does")
+            violations.add("command", "command bootstraps a cluster, which only the Raft leader itself may do")
         }
         None => unreachable!("was found unfit for the log"),
     }
@@ -323,7 +323,8 @@ pub(crate) fn acquire(violations: &mut Violations, acquire: &peer::Acquire, limi
         worker(violations, acquire, terms);
     }
     if !terms.due_time_ms.is_multiple_of(1_000) {
-        violations.add("due_time", "due_time must be a whole second, so that all machines name a run alike");
+        violations
+            .add("due_time", "due_time must be a whole second, so that all machines identify a run in the same way");
     }
     let Some(Share { limit, weight }) = terms.share else { return };
     if terms.due_time_ms != 0 {
@@ -369,7 +370,7 @@ pub(crate) fn complete(violations: &mut Violations, it: &peer::Complete) {
     violations.next_run(it.next);
     violations.any_key("", it.key.as_ref());
     if it.token == 0 {
-        violations.add("token", "token must be given: the one that Acquire answered");
+        violations.add("token", "token must be given: the one that Acquire returned");
     }
 }
 
@@ -384,26 +385,29 @@ pub(crate) fn update_job(violations: &mut Violations, it: &peer::UpdateJob) {
         violations.add("action", "action must be ATTEND to write schedules or next");
     }
     if is_of_runner(it.action()) && it.runner.is_empty() {
-        violations.add("runner", "runner must be given: the holder name with which it makes its runs");
+        violations.add("runner", "runner must be given: the holder name that it uses for its runs");
     }
     violations.at_most("runner", it.runner.len(), MAX_HOLDER);
     if it.schedules.len() > MAX_SCHEDULES || it.schedules.iter().any(String::is_empty) {
-        violations.add("schedules", format!("schedules may have at most {MAX_SCHEDULES} texts, and no empty one"));
+        violations
+            .add("schedules", format!("schedules may have at most {MAX_SCHEDULES} entries, and none may be empty"));
     }
     violations.at_most("schedules", it.schedules.iter().map(String::len).sum(), MAX_SCHEDULE_BYTES);
     violations.at_most("time_zone", it.time_zone.len(), MAX_TIME_ZONE);
     violations.next_run(it.next);
     violations.left_out(it.left_out);
     match (it.action(), it.due_ms != 0, it.request != 0) {
-        (Action::Repeat, false, _) => violations.add("due_time", "due_time must be given: that of the run to repeat"),
+        (Action::Repeat, false, _) => {
+            violations.add("due_time", "due_time must be given: the scheduled time of the run to repeat")
+        }
         (Action::CancelRun, has_due_time, has_request) if has_due_time == has_request => {
-            violations.add("due_time", "either due_time or request must be given, to name the run to cancel");
+            violations.add("due_time", "either due_time or request must be given, to identify the run to cancel");
         }
         (Action::Repeat | Action::CancelRun, true, _) => violations.due_time("due_time", it.due_ms),
         // A CANCEL that ignored these would stop another run than the one that its caller has named.
-        (_, true, _) => violations.add("due_time", "due_time must go with the action REPEAT or CANCEL_RUN"),
+        (_, true, _) => violations.add("due_time", "due_time requires the action REPEAT or CANCEL_RUN"),
         (Action::Attend | Action::CancelRun, ..) | (_, _, false) => {}
-        (_, _, true) => violations.add("request", "request must go with the action ATTEND or CANCEL_RUN"),
+        (_, _, true) => violations.add("request", "request requires the action ATTEND or CANCEL_RUN"),
     }
 }
 
@@ -417,12 +421,14 @@ pub(crate) fn ask_to_yield(violations: &mut Violations, it: &peer::Yield) {
 pub(crate) fn renew(violations: &mut Violations, renew: &peer::Renew, limits: &ServiceLimits) {
     let n = renew.tokens.len();
     if n > MAX_RENEW_ITEMS {
-        return violations
-            .add("items", format!("{n} items; a message may renew at most {MAX_RENEW_ITEMS}: send more messages"));
+        return violations.add(
+            "items",
+            format!("{n} items; a message may renew at most {MAX_RENEW_ITEMS}: split them across several messages"),
+        );
     }
     for (i, token) in renew.tokens.iter().enumerate() {
         if *token == 0 {
-            violations.add(format!("items[{i}].token"), "token must be given: the one that Acquire answered");
+            violations.add(format!("items[{i}].token"), "token must be given: the one that Acquire returned");
         }
         if let Some(ms) = renew.durations_ms.get(i).filter(|ms| **ms != 0) {
             violations.duration(format_args!("items[{i}].duration"), (*ms).into(), limits);
@@ -430,7 +436,10 @@ pub(crate) fn renew(violations: &mut Violations, renew: &peer::Renew, limits: &S
         match renew.keys.get(i) {
             Some(key) if !key.name.is_empty() => violations.any_key(format_args!("items[{i}]."), Some(key)),
             Some(key) if !key.namespace.is_empty() => {
-                violations.add(format!("items[{i}].name"), "name must go with namespace: both are checked, or neither");
+                violations.add(
+                    format!("items[{i}].name"),
+                    "name and namespace must be set together: both are checked, or neither",
+                );
             }
             _ => {}
         }
@@ -445,12 +454,12 @@ pub(crate) fn release(violations: &mut Violations, release: &peer::Release) {
     }
     violations.at_most("successor", release.successor.len(), MAX_HOLDER);
     if release.token == 0 && !release.successor.is_empty() {
-        violations.add("successor", "successor must go with token: only a holder names who is next");
+        violations.add("successor", "successor requires token: only a holder can choose its successor");
     }
     violations.result(release.result.as_ref());
     violations.at_most("report.message", release.report.as_ref().map_or(0, |it| it.message.len()), MAX_RESULT_MESSAGE);
     if release.token == 0 && release.result.is_some() {
-        violations.add("result", "result must go with token: only a holder knows how the work went");
+        violations.add("result", "result requires token: only a holder can report a result");
     }
     match (release.token, release.request_id.is_empty()) {
         (0, true) => {
@@ -462,7 +471,7 @@ pub(crate) fn release(violations: &mut Violations, release: &peer::Release) {
         }
         (_, true) => violations.at_most("holder", release.holder.len(), MAX_HOLDER),
         (_, false) => {
-            violations.add("request_id", "request_id must be empty when token is given: a release names one hold")
+            violations.add("request_id", "request_id must be empty when token is given: a release identifies one grant")
         }
     }
 }
@@ -474,7 +483,10 @@ pub(crate) fn put(violations: &mut Violations, put: &peer::Put, limits: &Service
     violations.annotations(&put.annotations);
     violations.retention(put.retention_ms);
     if put.must_not_exist && put.if_revision != 0 {
-        violations.add("if_revision", "if_revision must be 0 with must_not_exist: what is not there has no revision");
+        violations.add(
+            "if_revision",
+            "if_revision must be 0 with must_not_exist: a lease that does not exist has no revision",
+        );
     }
     if let Some(hold) = &put.hold {
         violations.holder("hold.", &hold.holder);

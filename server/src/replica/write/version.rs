@@ -50,7 +50,7 @@ impl VersionGate {
         let asking = async {
             self.caught_up(needed).await?;
             if !self.is_open(needed) {
-                obstacle = Some("a member does not answer".to_owned());
+                obstacle = Some("a member does not respond".to_owned());
                 obstacle = self.surveys.wait().await.obstacle_to(needed);
             }
             Ok(())
@@ -99,10 +99,7 @@ impl VersionGate {
                 // The replica's own commands have no caller who would see the refusal.
                 if survey.has_first_release() && !std::mem::replace(&mut reported, true) {
                     let obstacle = survey.obstacle_to(COMMON_VERSION);
-                    tracing::warn!(
-                        obstacle,
-                        "commands are refused that need cluster version {COMMON_VERSION} or later"
-                    );
+                    tracing::warn!(obstacle, "rejecting commands that need cluster version {COMMON_VERSION} or later");
                 }
                 batch.answer(&survey);
             }

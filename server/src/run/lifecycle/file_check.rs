@@ -134,7 +134,7 @@ fn next_settings(file: &ConfigFile, data_dir: &Path) -> anyhow::Result<Option<Se
     let next_dir = &settings.config.data_dir;
     anyhow::ensure!(
         is_overridden || next_dir == data_dir || next_dir.join("identity.json").exists(),
-        "its configuration now has the data_dir {}, in which there is no replica's data",
+        "its configuration now has the data_dir {}, which contains no replica data",
         next_dir.display()
     );
     Ok(Some(settings))

@@ -464,7 +464,7 @@ impl Replica {
         self.stopping.cancel();
         self.outer_tasks.close();
         if timeout(DRAIN_TIMEOUT, self.outer_tasks.wait()).await.is_err() {
-            tracing::warn!("calls were still under way after {DRAIN_TIMEOUT:?}: they are cut off");
+            tracing::warn!("calls were still in progress after {DRAIN_TIMEOUT:?}: cancelling them");
         }
         self.closing.cancel();
         self.inner_tasks.close();
@@ -498,7 +498,8 @@ fn warn_of_limits_without_effect(config: &Config, limits: tenure_lease::Limits) 
                 key,
                 configured,
                 in_force,
-                "the cluster has another limit, which stays in force: what is configured changes nothing (see `tenure cluster limits`)"
+                "the configured limit has no effect, because the cluster has a different one (see `tenure cluster \
+                 limits`)"
             );
         }
     }
@@ -509,9 +510,9 @@ async fn hand_over(consensus: &Consensus, within: Duration) {
         return;
     }
     match timeout(within, consensus.transfer_leader(None, within)).await {
-        Ok(Ok(to)) => tracing::info!(to, "handed over raft leadership"),
-        Ok(Err(error)) => tracing::info!(%error, "raft leadership was not handed over"),
-        Err(_) => tracing::info!("raft leadership was not handed over within {within:?}"),
+        Ok(Ok(to)) => tracing::info!(to, "handed over Raft leadership"),
+        Ok(Err(error)) => tracing::info!(%error, "Raft leadership was not handed over"),
+        Err(_) => tracing::info!("Raft leadership was not handed over within {within:?}"),
     }
 }
 
@@ -520,7 +521,7 @@ fn ended_early<T, E: std::fmt::Display>(
     ended: Result<Result<T, E>, tokio::task::JoinError>,
 ) -> anyhow::Error {
     match ended {
-        Ok(Ok(_)) => anyhow::anyhow!("the {port} port has ended by itself"),
+        Ok(Ok(_)) => anyhow::anyhow!("the {port} port has closed unexpectedly"),
         Ok(Err(error)) => anyhow::anyhow!("the {port} port has failed: {error}"),
         Err(error) => anyhow::anyhow!("the {port} port has failed: {error}"),
     }

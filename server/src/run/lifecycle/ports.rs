@@ -189,7 +189,7 @@ impl Ports {
             peers = shares.peers,
             http = shares.http,
             kube = shares.kube,
-            "connections taken at a time"
+            "concurrent connection limits"
         );
         Ok(ports)
     }

@@ -75,13 +75,16 @@ impl Probe {
         }
         let reads = async {
             self.reads.barrier(patience).await.map_err(|error| match error {
-                ReadError::Behind(_) => "behind the raft leader",
-                _ => "the raft leader confirms no read: check the connections from this replica to it, and its own",
+                ReadError::Behind(_) => "behind the Raft leader",
+                _ => {
+                    "the Raft leader does not confirm reads: check this replica's connections to it, and its \
+                     connections to the other voters"
+                }
             })
         };
         let forwards = async {
             let connected = timeout(patience, self.router.until_connected()).await;
-            connected.map_err(|_| "no connection for writes can be opened from this replica to the raft leader")
+            connected.map_err(|_| "no connection for writes can be opened from this replica to the Raft leader")
         };
         let commits = async {
             let committed = timeout(patience, self.consensus.log_committed()).await;

@@ -114,8 +114,9 @@ async fn end_when_removed(
     if removed {
         tracing::error!(
             node,
-            "this replica was removed from its cluster: it refuses every call with REMOVED_FROM_CLUSTER. Stop it. To have it back as a new member: move its data \
-             directory away, start it empty, and call `tenure cluster add-member`"
+            "this replica was removed from its cluster: it rejects every call with REMOVED_FROM_CLUSTER. Stop it. To \
+             add it back as a new member: move its data directory away, start it empty, and run `tenure cluster \
+             add-member`"
         );
         readiness.set_removed();
         serving.cancel();

@@ -22,8 +22,9 @@ use super::{
     walk::Walk,
 };
 
-const ADVICE: &str = "Entries that were acknowledged may be lost, so this replica will not start from it. Remove this member from the cluster, move the \
-                      data directory away, and add the replica anew with an empty one (docs: replacing a replica)";
+const ADVICE: &str = "Entries that were acknowledged may be lost, so this replica will not start from it. Remove this \
+                      member from the cluster, move the data directory away, and add the replica again with an empty \
+                      one (docs: replacing a replica)";
 
 /// A summary of a log that was checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,8 +62,9 @@ pub(crate) enum LogError {
     #[error("the Raft log in {dir} is damaged: {why}. {advice}", advice = ADVICE)]
     Missing { dir: PathBuf, why: String },
     #[error(
-        "the Raft log in {dir} is gone although this replica belongs to a cluster. It may have voted and acknowledged what it no longer knows, \
-         so it will not start. Remove this member from the cluster, move the data directory away, and add the replica anew with an empty one"
+        "the Raft log in {dir} is gone although this replica belongs to a cluster. It may have lost votes and \
+         acknowledged entries, so it will not start. Remove this member from the cluster, move the data directory \
+         away, and add the replica again with an empty one"
     )]
     Gone { dir: PathBuf },
 }
@@ -150,10 +152,12 @@ fn check(dir: &Path, expected: Expected, repair: bool) -> Result<LogSummary, Log
             return Err(LogError::Damaged {
                 path: path.clone(),
                 offset: *offset,
-                why: format!("{why}, and the mark says more than was synced"),
+                why: format!("{why}, and the sync marker claims more than was synced"),
             });
         }
-        (Ok(()), None, SavedMark::Unreadable(mark)) => tracing::warn!("{mark}; the log is whole, so it is made anew"),
+        (Ok(()), None, SavedMark::Unreadable(mark)) => {
+            tracing::warn!("{mark}; the log is intact, so the sync marker is recreated")
+        }
         (Ok(()), ..) => {}
     }
     if let Some((path, offset, why)) = torn {
@@ -165,7 +169,7 @@ fn check(dir: &Path, expected: Expected, repair: bool) -> Result<LogSummary, Log
         }
     }
     if let Some(why) = &found.contradiction {
-        tracing::warn!(dir = %dir.display(), "{why}: it goes on from there");
+        tracing::warn!(dir = %dir.display(), "{why}: continuing from there");
     }
     if repair {
         let synced = if let SavedMark::Synced(mark) = mark { mark.end } else { 0 };

@@ -122,7 +122,10 @@ impl Marks for MarkFile {
             Ok(()) => self.failing.store(false, Ordering::Relaxed),
             // Only the first of several failures in a row is logged, not one for each entry.
             Err(error) if !self.failing.swap(true, Ordering::Relaxed) => {
-                tracing::warn!(%error, "cannot note how far the log was synced; nothing is lost, but an end of the log that goes missing would not be noticed");
+                tracing::warn!(%error,
+                    "cannot record how far the log was synced; nothing is lost, but a truncated log would not be \
+                     detected"
+                );
             }
             Err(_) => {}
         }

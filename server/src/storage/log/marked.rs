@@ -97,7 +97,7 @@ impl FirstFailure {
     /// Refuses the call if the log has failed. The error contains the reason, because this caller may be the first to
     /// report it.
     fn check(&self) -> io::Result<()> {
-        self.0.get().map_or(Ok(()), |why| Err(io::Error::other(format!("the Raft log takes nothing more: {why}"))))
+        self.0.get().map_or(Ok(()), |why| Err(io::Error::other(format!("the Raft log accepts no more writes: {why}"))))
     }
 }
 

@@ -182,7 +182,7 @@ fn log_with_a_contradictory_mark_is_accepted_if_it_is_whole() {
         let said = found.contradiction();
         assert_eq!(said.is_some(), differs, "{last:?}");
         assert!(
-            said.is_none_or(|said| said.contains("contradicts itself") && said.contains("The log is whole")),
+            said.is_none_or(|said| said.contains("contradicts itself") && said.contains("The log is intact")),
             "{said:?}"
         );
         let mut log = open(&dir, expected()).unwrap_or_else(|error| panic!("{last:?}: {error:#}"));
@@ -208,7 +208,7 @@ fn check_reports_a_contradictory_mark_and_what_to_do() {
     let said = report.to_string();
     for words in [
         "contradicts itself",
-        "The log is whole",
+        "The log is intact",
         "nothing that was acknowledged is missing",
         "Start a replica of this version",
     ] {
@@ -265,7 +265,7 @@ fn another_log_of_the_same_length_is_refused() {
     assert_eq!(mark_of(&logs[0]).end, mark_of(&logs[1]).end);
     fs::copy(mark::path(&logs[0]), mark::path(&logs[1])).expect("copied");
     let why = check::inspect(&logs[1], expected()).expect_err("damage").to_string();
-    assert!(why.contains("it is another log"), "{why}");
+    assert!(why.contains("it is a different log"), "{why}");
 }
 
 #[test]

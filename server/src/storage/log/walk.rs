@@ -96,13 +96,13 @@ impl Walk {
             // Replaying this record would forget everything before it.
             (_, WALRecord::Checkpoint(state)) if self.state != state.into() => {
                 return Err(
-                    "this does not go on where the log was: it belongs to another log, or to another place in this one"
+                    "this does not continue the log: it belongs to another log, or to another position in this one"
                         .to_owned(),
                 );
             }
             (_, WALRecord::Checkpoint(_)) => {}
             (true, WALRecord::Action(_)) => {
-                return Err("this file does not begin as every file of a log does".to_owned());
+                return Err("this file does not start with a log file header".to_owned());
             }
             (false, WALRecord::Action(action)) => self.action(action, length)?,
         }
@@ -116,7 +116,7 @@ impl Walk {
         let state = &mut self.state;
         match action {
             RaftLogAction::SaveVote(vote) if Some(vote) < state.vote.as_ref() => {
-                return Err("a vote goes back".to_owned());
+                return Err("a vote is older than the previous one".to_owned());
             }
             RaftLogAction::SaveVote(vote) => state.vote = Some(*vote),
             RaftLogAction::Append(id, _) => {
@@ -136,7 +136,7 @@ impl Walk {
             }
             RaftLogAction::Commit(id) => state.committed = Some(*id),
             RaftLogAction::TruncateAfter(kept) if *kept < state.committed => {
-                return Err("committed entries are taken back".to_owned());
+                return Err("committed entries are truncated".to_owned());
             }
             RaftLogAction::TruncateAfter(kept) => state.last = state.last.min(*kept),
             RaftLogAction::PurgeUpto(id) => {
@@ -170,8 +170,9 @@ impl Walk {
         };
         (self.at > mark.end && self.end().says_the_same(&mark)).then(|| {
             format!(
-                "the mark of how far it was synced contradicts itself: at byte {} the log has {}, and the mark says {}, which is what the log has at byte {}. \
-                 An earlier version left that when it could not make a file. The log is whole up to there, and nothing that was acknowledged is missing",
+                "the sync marker contradicts itself: at byte {} the log has {}, and the marker says {}, which is what \
+                 the log has at byte {}. An earlier version left that when it could not create a file. The log is \
+                 intact up to there, and nothing that was acknowledged is missing",
                 mark.end,
                 says(&there),
                 says(&mark),
@@ -194,18 +195,18 @@ impl Walk {
         let (begin, before_first) = self.begin.unwrap_or_default();
         if let Some(mark) = self.synced {
             if mark.end > self.at {
-                let last = mark.last.map_or_else(String::new, |last| format!(", entry {} with it", last.index));
+                let last = mark.last.map_or_else(String::new, |last| format!(", including entry {}", last.index));
                 return Err(format!(
                     "it ends at byte {}, but everything up to byte {} was synced{last}: its end is missing",
                     self.at, mark.end
                 ));
             }
             if !self.met_mark && mark.end > begin {
-                return Err(format!("no record ends at byte {}, where it was synced: it is another log", mark.end));
+                return Err(format!("no record ends at byte {}, where it was synced: it is a different log", mark.end));
             }
             if self.at_mark.is_some() && self.contradiction().is_none() {
                 return Err(format!(
-                    "at byte {} the log says something else than when it was synced: it is another log",
+                    "at byte {} the log differs from what was synced: it is a different log",
                     mark.end
                 ));
             }
@@ -213,12 +214,12 @@ impl Walk {
         let purged = index(self.state.purged.as_ref());
         if index(before_first.as_ref()) > purged {
             let (from, to) = (purged.map_or(0, |purged| purged + 1), index(before_first.as_ref()).unwrap_or(0));
-            return Err(format!("entries {from} to {to} are missing at its beginning"));
+            return Err(format!("entries {from} to {to} are missing at its start"));
         }
         if purged > self.snapshot_index {
             let newest = self.snapshot_index.map_or_else(
                 || "there is none".to_owned(),
-                |index| format!("the newest one that is there ends at entry {index}"),
+                |index| format!("the newest available one ends at entry {index}"),
             );
             return Err(format!(
                 "entries up to {} were removed from it because a snapshot had them, but {newest}",

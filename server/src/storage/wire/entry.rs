@@ -142,7 +142,8 @@ fn sender_of(command: &mut peer::Command, before: Option<&Sender>) -> Result<Sen
     };
     let (principal, namespace) = (command.principal_quota.take(), command.namespace_quota.take());
     let has_quotas = principal.is_some() || namespace.is_some();
-    let name = std::str::from_utf8(&command.principal).map_err(|_| DecodeError::Damaged("a principal is no text"))?;
+    let name =
+        std::str::from_utf8(&command.principal).map_err(|_| DecodeError::Damaged("a user name is not valid UTF-8"))?;
     let same = before.and_then(|before| before.principal.as_ref()).filter(|before| ***before == *name).cloned();
     Ok(Sender {
         principal: same.or_else(|| (!name.is_empty()).then(|| Arc::from(name))),
@@ -231,7 +232,7 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             waiters_per_lease: Some(limits.waiters_per_lease).filter(|limit| *limit != 0),
         },
         Kind::Bootstrap(bootstrap) if bootstrap.counter_start >= COUNTER_END => {
-            return Err(DecodeError::Damaged("a cluster begins beyond 2^53"));
+            return Err(DecodeError::Damaged("a cluster starts beyond 2^53"));
         }
         Kind::Bootstrap(bootstrap) => Command::Bootstrap {
             counter_start: bootstrap.counter_start,

@@ -86,13 +86,14 @@ def rollback_without_quorum() -> None:
 
 def assert_no_bootstrap(release: Release) -> None:
     def decision() -> list[str]:
-        return re.findall("waiting for every|founding the cluster", release.kubectl("logs", "tenure-1"))
+        log = release.kubectl("logs", "tenure-1")
+        return re.findall("waiting for every|(?:bootstrapping|founding) the cluster", log)
 
     within(120, lambda: release.get("statefulset/tenure")["status"]["replicas"] == 1, "only pod 1 remains")
     within(120, decision, "pod 1 runs")
     # Only a new pod is certain to have the new configuration.
     release.kubectl("delete", "pvc/data-tenure-1", "pod/tenure-1")
-    assert "founding the cluster" not in within(120, decision, "pod 1 starts"), "pod 1 bootstrapped a second cluster"
+    assert set(within(120, decision, "pod 1 starts")) == {"waiting for every"}, "pod 1 bootstrapped a second cluster"
 
 
 @scene()

@@ -102,15 +102,15 @@ fn what_is_no_replicas_data_is_neither_sound_nor_damaged() -> anyhow::Result<()>
         Ok(())
     };
     says(&dir.path().join("nowhere"), &["nowhere does not exist"])?;
-    says(Path::new("/etc"), &["/etc: no replica's data here"])?;
+    says(Path::new("/etc"), &["/etc: no replica data here"])?;
     // The first directory is empty, and the second one is that of `tenured dev`.
-    says(dir.path(), &["no replica's data here"])?;
+    says(dir.path(), &["no replica data here"])?;
     for node in 1..=3 {
         fs::create_dir_all(dir.path().join(format!("node-{node}/raft-log")))?;
     }
     fs::create_dir(dir.path().join("lost+found"))?;
     fs::write(dir.path().join("file"), "")?;
-    says(dir.path(), &["no replica's data here (node-1, node-2, node-3 lie below"])?;
+    says(dir.path(), &["no replica data here (subdirectories with data: node-1, node-2, node-3;"])?;
     says(&dir.path().join("file"), &["file is not a directory"])?;
     // Each directory below is checked when asked for. This one has lost its identity file.
     fs::write(dir.path().join("node-2/raft-log/something"), "")?;

@@ -89,7 +89,7 @@ async fn a_watch_says_when_what_happened_and_whose_hold_it_was() -> anyhow::Resu
 
     // A revision that was never reached gives no hint of how long to wait for it.
     let future = run(&cluster, &["watch", "--after", &(revision + 1_000_000_000).to_string()]).await?.exited(2)?;
-    ensure!(future.err.contains("this cluster has no revision") && future.err.contains("change --after"), "{future:?}");
+    ensure!(future.err.contains("has not reached revision") && future.err.contains("change --after"), "{future:?}");
 
     // An empty screen of a terminal would look broken.
     let mut terminal = Command::new("script");

@@ -152,7 +152,7 @@ async fn only_the_named_certificate_of_the_front_proxy_speaks_for_others() -> an
     let user = proxy.who(201, "alice").await?["status"]["userInfo"].to_string();
     ensure!(user.contains("kubernetes:alice") && user.contains("kubernetes:staff"), "{user}");
     proxy.who(401, "").await?;
-    recorded(&scene.file("audit.json"), "X-Remote-User must occur once").await?;
+    recorded(&scene.file("audit.json"), "X-Remote-User must occur exactly once").await?;
     proxy.who(401, &"x".repeat(300)).await?;
 
     let mut as_user = named("somebody");

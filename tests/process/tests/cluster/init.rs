@@ -88,7 +88,7 @@ async fn init_says_what_prevents_it_and_leaves_no_request_behind() -> anyhow::Re
         .await
     };
     cluster.replica(1)?.spawn()?;
-    rejects(&cluster, 1, "needs every initial member, and lacks node 2").await?;
+    rejects(&cluster, 1, "are required, but these are missing: node 2").await?;
     cluster.replica(2)?.spawn()?;
     cluster.replica(1)?.log_with("To create a new cluster").await?;
     ensure!(cluster.api().status().await?.members.is_empty(), "the failed command has bootstrapped a cluster later");

@@ -111,7 +111,7 @@ async fn wiped_directory_of_a_known_member_does_not_vote() -> anyhow::Result<()>
 async fn limit_that_the_cluster_was_not_founded_with_is_said_at_the_start() -> anyhow::Result<()> {
     let mut cluster = Cluster::one("other-limits").await?;
     let replica = cluster.replica(1)?;
-    ensure!(!replica.log_text()?.contains("has another limit"), "nothing differs: {}", replica.log_text()?);
+    ensure!(!replica.log_text()?.contains("limit has no effect"), "nothing differs: {}", replica.log_text()?);
     replica.terminate().await?;
     let config = std::fs::read_to_string(&replica.config)?;
     std::fs::write(

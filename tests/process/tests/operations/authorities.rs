@@ -70,7 +70,7 @@ async fn certificate_from_a_clock_ahead_is_taken_once_it_has_begun() -> anyhow::
     cluster.replicas[0].spawn()?;
     tells(&cluster, "expiry", "peer", end).await?;
     sign(cluster.dir(), "ca", "member-1", [DAY, 3 * DAY], &member(1, both)).await?;
-    says(&tenured(&cluster, CHECK, 1).await?, "is not valid yet, and begins at")?;
+    says(&tenured(&cluster, CHECK, 1).await?, "in its chain is not valid until")?;
     cluster.passed()
 }
 
@@ -90,7 +90,7 @@ async fn metrics_tell_the_certificate_that_ends_first_for_every_port() -> anyhow
     cluster.replicas[0].kill()?;
     sign(&dir, "ca", "ca", [-9 * DAY, -DAY], AUTHORITY).await?;
     sign(&dir, "ca", "member-1", [-HOUR, 90 * DAY], &member(1, "serverAuth,clientAuth")).await?;
-    says(&tenured(&cluster, CHECK, 0).await?, "or one of its authorities expired at")?;
+    says(&tenured(&cluster, CHECK, 0).await?, "or one of its CAs expired at")?;
     cluster.passed()
 }
 
@@ -125,7 +125,7 @@ async fn revocation_lists_of_openssl_revoke_in_each_version() -> anyhow::Result<
     shell(cluster.dir(), "mkdir other").await?;
     sign(&cluster.dir().join("other"), "ca", "ca", [-HOUR, DAY], AUTHORITY).await?;
     shell(cluster.dir(), "cd other; openssl ca -config ca.cnf -gencrl -out ../ca.crl").await?;
-    says(&tenured(&cluster, CHECK, 1).await?, "has a revocation list that no authority in")?;
+    says(&tenured(&cluster, CHECK, 1).await?, "has a revocation list that no CA in")?;
     cluster.passed()
 }
 

@@ -33,7 +33,7 @@ async fn dead_voter_stays_a_member_until_a_learner_can_replace_it() -> anyhow::R
     cluster.replica(3)?.kill()?;
     let report = health_settles(&cluster, 2, false, 1).await?;
     ensure!(
-        report["failureTolerance"] == 0 && report["problem"] == "node 3 does not answer the raft leader",
+        report["failureTolerance"] == 0 && report["problem"] == "node 3 does not respond to the Raft leader",
         "{report}"
     );
     add_learner(&mut cluster).await?;
@@ -75,7 +75,7 @@ async fn learner_that_only_old_connections_reach_is_not_promoted() -> anyhow::Re
     cluster.replicas.iter().try_for_each(|replica| replica.signal(Signal::HUP))?;
     // `tenure cluster health` would examine the learner itself, so this waits for the log.
     eventually(async || (complaints()? > before).then_some(()).context("node 4 counts as healthy")).await?;
-    ensure!(times_logged(&cluster, "the autopilot changes")? == 0);
+    ensure!(times_logged(&cluster, "the autopilot is changing")? == 0);
     cluster.passed()
 }
 

@@ -40,7 +40,7 @@ async fn follower_from_an_older_copy_is_reported_and_repaired() -> anyhow::Resul
         cluster.settled().await?;
         ensure!(metric(&cluster.replicas[0], "tenure_log_reversions_total").await? > before, "the loss is not counted");
     }
-    logged(&cluster.replicas[0], "the log of a member has gone back").await?;
+    logged(&cluster.replicas[0], "a member has lost log entries").await?;
     healthy(&cluster).await?;
     cluster.replica(2)?.kill()?;
     granted(&cluster.replicas[2], "later", "first").await?;
@@ -62,7 +62,7 @@ async fn replica_whose_committed_log_is_contradicted_stops_for_good_and_rejoins_
     // No running replica knows of the first holder.
     granted(&cluster.replicas[1], "lock", "second").await?;
     stops(cluster.replica(1)?, "contradicts what is committed here").await?;
-    stops(cluster.replica(1)?, "keeps this replica from starting").await?;
+    stops(cluster.replica(1)?, "prevents this replica from starting").await?;
     says(&tenured(&cluster, "check --data-dir data-1", 1).await?, "tenure cluster remove-member 1")?;
     tenure(&cluster, "cluster health", 1).await?;
 
@@ -102,7 +102,7 @@ async fn replica_with_another_table_under_the_same_log_ids_stops() -> anyhow::Re
             let token = granted(&cluster.replicas[0], "other", "second").await?.token;
             cluster.api().release("default", "other", token).await?;
         }
-        stops(cluster.replica(2)?, "another lease table than the majority").await?;
+        stops(cluster.replica(2)?, "a different lease table from the quorum").await?;
         cluster.passed()?;
     }
     Ok(())

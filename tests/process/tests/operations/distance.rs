@@ -91,7 +91,7 @@ async fn killed_raft_leader_is_replaced_without_an_election_timeout() -> anyhow:
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_stands_early_only_if_the_process_of_the_raft_leader_is_gone() -> anyhow::Result<()> {
-    const EARLY: &str = "the process of the raft leader is gone";
+    const EARLY: &str = "the process of the Raft leader is gone";
     let mut cluster = Cluster::prepare("early", Settings::calm())?;
     start_led_by_first(&mut cluster).await?;
     cluster.replicas[0].signal(rustix::process::Signal::STOP)?;

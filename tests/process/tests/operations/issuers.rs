@@ -33,7 +33,7 @@ async fn key_without_an_algorithm_verifies_the_tokens_of_each_section_of_its_iss
     for (claims, code, words) in [
         (r#""aud":"cli","email":"ann@id.test","email_verified":"true""#, 0, "user:ann@id.test"),
         (r#""aud":"cli","email":"ann@id.test","email_verified":false"#, 1, "email_verified is not true"),
-        (r#""aud":"elsewhere","sub":"7""#, 1, r#"not accepted here (aud: "elsewhere")"#),
+        (r#""aud":"elsewhere","sub":"7""#, 1, r#"is not accepted (aud: "elsewhere")"#),
         (r#""aud":"ci","sub":"7","realm_access":{"roles":["ops"]}"#, 0, "group:ops"),
     ] {
         let token = format!(

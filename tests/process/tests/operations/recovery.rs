@@ -34,7 +34,7 @@ async fn last_of_three_becomes_a_new_cluster_that_the_dead_cannot_rejoin() -> an
     ensure!(digests().await? == before, "a preview or a refusal has changed the directory");
 
     tenured(&cluster, "recover --data-dir data-3", 0).await?;
-    says(&tenured(&cluster, "recover --data-dir data-3", 1).await?, "prepared already")?;
+    says(&tenured(&cluster, "recover --data-dir data-3", 1).await?, "already prepared")?;
     tenured(&cluster, &format!("check --data-dir data-3/before-recovery-{old_id}"), 0).await?;
     // This is the directory as a crash in the middle of the recovery leaves it.
     fs::rename(dir.join("data-3/restored.backup"), dir.join("data-3/restored.pending"))?;
@@ -70,7 +70,7 @@ async fn two_of_five_become_one_cluster_with_the_newer_of_their_states() -> anyh
     let newest: Vec<_> = preview.out.lines().filter(|line| line.contains(" yes ")).collect();
     ensure!(newest.len() == 1 && newest[0].ends_with("data-4"), "{preview:?}");
     says(&tenured(&cluster, "recover --data-dir data-2", 1).await?, "--survivors")?;
-    says(&tenured(&cluster, "recover --data-dir data-2 --survivors 2,9", 1).await?, "node 9 is no member")?;
+    says(&tenured(&cluster, "recover --data-dir data-2 --survivors 2,9", 1).await?, "node 9 is not a member")?;
     for id in [2, 4] {
         tenured(&cluster, &format!("recover --data-dir data-{id} --survivors 2,4"), 0).await?;
         cluster.replica(id)?.spawn()?;

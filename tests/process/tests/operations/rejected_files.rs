@@ -98,7 +98,7 @@ async fn restart_is_not_approved_with_a_bad_configuration_or_audit_path_or_a_rev
     for (text, words) in [
         (format!("no_such_key = 1\n{good}"), "`no_such_key`: unknown key"),
         (good.replace("policy.toml", "absent.toml"), "absent.toml: No such file"),
-        (good.replace("data-3", "data-4"), "in which there is no replica's data"),
+        (good.replace("data-3", "data-4"), "which contains no replica data"),
         (good.replace("logs/audit", "absent/audit"), "cannot write the audit"),
     ] {
         fs::write(config, text)?;

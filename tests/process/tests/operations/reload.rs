@@ -34,7 +34,7 @@ async fn log_level_changes_on_all_replicas_and_goes_back_by_itself() -> anyhow::
     }
     eventually(async || set("100ms").await).await?;
     for replica in &cluster.replicas {
-        logged(replica, "the configured log level holds again").await?;
+        logged(replica, "restored the configured log level").await?;
         cause_debug_line(replica).await?;
     }
     eventually(async || set("7s").await).await?;
@@ -66,7 +66,7 @@ async fn wrong_configuration_changes_nothing_and_a_right_one_says_what_needs_a_r
         says(&tenured(&cluster, check, 1).await?, error)?;
     }
     replica.signal(Signal::HUP)?;
-    logged(replica, "the configuration stays as it was").await?;
+    logged(replica, "keeping the previous configuration").await?;
     replica.api.grant(api::acquire("default", "still-served", "me", 1_000)).await?;
 
     fs::write(&replica.config, format!("log_level = 'debug'\nraft.profile = 'wan'\n{original}"))?;

@@ -167,8 +167,10 @@ async fn refusals_arrive(api: &Api) -> anyhow::Result<()> {
 async fn broken_rule_is_refused(api: &Api) -> anyhow::Result<()> {
     let labels = (0..65).map(|n| (format!("label-{n}"), String::new())).collect();
     let answer = api.lease.clone().put(v1::PutRequest { name: "labelled".into(), labels, ..Default::default() }).await;
-    let is_refusal =
-        |status: &tonic::Status| status.code() == Code::InvalidArgument || status.message().contains("refused");
+    // Earlier releases say "refused".
+    let is_refusal = |status: &tonic::Status| {
+        status.code() == Code::InvalidArgument || ["rejected", "refused"].iter().any(|it| status.message().contains(it))
+    };
     ensure!(answer.as_ref().is_err_and(is_refusal), "{answer:?}");
     Ok(())
 }

@@ -25,7 +25,7 @@ async fn raft_leader_whose_disk_hangs_is_unhealthy_at_once_and_hands_over() -> a
     let hung = &cluster.replicas[0];
     delay_syncs(hung, HANGS)?;
     ensure!(cluster.replicas[1].api.problems().await?.iter().any(|(id, _)| *id == 1));
-    logged(hung, "handing over raft leadership").await?;
+    logged(hung, "handing over Raft leadership").await?;
     granted(&cluster.replicas[1], "meanwhile", "me").await?;
     unhealthy(&cluster, 1, "for its disk").await?;
     ensure!(metric(hung, "tenure_log_sync_age_seconds").await? >= 2.0);
@@ -56,7 +56,7 @@ async fn replica_whose_disk_hangs_at_a_new_log_file_answers_probes_and_ends_at_t
     })
     .await?;
     ensure!(cluster.replica(3)?.terminate().await?.code() == Some(1));
-    logged(&cluster.replicas[2], "look at its disk").await?;
+    logged(&cluster.replicas[2], "check its disk").await?;
     cluster.passed()
 }
 

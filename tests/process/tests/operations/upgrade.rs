@@ -58,7 +58,7 @@ async fn older_release_once_upgraded_needs_all_members_only_for_the_first_comman
             answer.map_err(anyhow::Error::msg)?;
         }
     }
-    says(&tenure(&cluster, "revoke first", 1).await?, "node 3 does not answer")?;
+    says(&tenure(&cluster, "revoke first", 1).await?, "node 3 does not respond")?;
     cluster.start_all().await?;
     eventually(async || tenure(&cluster, "revoke first", 0).await).await?;
     cluster.settled().await?;
@@ -83,7 +83,7 @@ async fn older_release_keeps_a_replica_with_users_from_writing_and_that_says_why
     fs::write(&replica.config, fs::read_to_string(&replica.config)? + &section)?;
     replica.spawn()?;
     // The lease of the replica itself belongs to a principal, too.
-    logged(replica, "commands are refused").await?;
+    logged(replica, "rejecting commands that need").await?;
     let as_user = "--ca ca/ca.pem --cert ca/user-alice.pem --key ca/user-alice.key --endpoints";
     let acquire = format!("acquire job --holder web {as_user} {}", replica.api.addr);
     eventually(async || says(&tenure(&cluster, &acquire, 1).await?, "node 2 supports only 1")).await?;

@@ -37,7 +37,7 @@ struct KeySet {
 /// Reads a key set. The place that it came from is only named in errors.
 pub(in crate::api::access) fn read_keys(text: &str, from: &KeySetSource) -> anyhow::Result<Vec<Key>> {
     let set: KeySet = serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
-        let advice = if text.contains("\"jwks_uri\"") { "; name the address in its jwks_uri instead" } else { "" };
+        let advice = if text.contains("\"jwks_uri\"") { "; use the address in its jwks_uri instead" } else { "" };
         anyhow::anyhow!("{from} is not a JSON Web Key Set: {error}{advice}")
     })?;
     let keys: Vec<_> = set.keys.iter().filter_map(Key::read).collect();

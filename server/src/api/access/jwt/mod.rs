@@ -150,7 +150,7 @@ impl Issuers {
     fn verify_signature(&self, token: &str) -> Result<(Principal, u64), Refusal> {
         let invalid = |why: &str| Refusal::Invalid(why.to_owned());
         if self.issuers.is_empty() || token.len() > MAX_BYTES {
-            return Err(invalid("the token is not known here"));
+            return Err(invalid("unknown token"));
         }
         let claimed: Claims =
             insecure_decode_claims(token).map_err(|_| invalid("the token is neither listed here nor a JWT"))?;
@@ -162,10 +162,7 @@ impl Issuers {
         let mut sections =
             self.issuers.iter().enumerate().filter(|(_, it)| Some(&*it.settings.issuer) == name).peekable();
         sections.peek().ok_or_else(|| {
-            invalid(&format!(
-                "the token is of an issuer that is not accepted here (iss: {})",
-                quoted(claimed.get("iss"))
-            ))
+            invalid(&format!("the token's issuer is not accepted (iss: {})", quoted(claimed.get("iss"))))
         })?;
         let audiences =
             claims::texts(&claimed, "aud").ok_or_else(|| invalid("the token has no audience (claim aud)"))?;
@@ -179,7 +176,7 @@ impl Issuers {
         }
         if issuers.is_empty() {
             return Err(Refusal::Invalid(refusal.unwrap_or_else(|| {
-                format!("the token is for an audience that is not accepted here (aud: {})", quoted(claimed.get("aud")))
+                format!("the token's audience is not accepted (aud: {})", quoted(claimed.get("aud")))
             })));
         }
         // An id that is in use for another key does not tell this one from the next.
@@ -206,7 +203,9 @@ impl Issuer {
             let decoded = key.algorithms.contains(&header.alg).then(|| decode(token, &key.public, &validation));
             let why = match decoded {
                 Some(Ok(verified)) => return Some(self.principal(&verified.claims)),
-                Some(Err(error)) if *error.kind() == ErrorKind::InvalidSignature => "its signature is wrong".to_owned(),
+                Some(Err(error)) if *error.kind() == ErrorKind::InvalidSignature => {
+                    "its signature is invalid".to_owned()
+                }
                 Some(Err(error)) => return Some(Err(format!("the token is not accepted: {error}"))),
                 None => format!("its key is not for {:?}", header.alg),
             };
@@ -228,7 +227,7 @@ impl Issuer {
                 issuer,
                 groups,
                 ?has,
-                "a token has no text or list in the claim for groups, and so no groups"
+                "a token's groups claim is neither a string nor a list, so its user has no groups"
             );
         }
         claims::principal(claims, &self.settings)

@@ -151,7 +151,8 @@ impl KeySets {
             let _ = keys.wanted.notified().now_or_never();
             keys.state.lock().begun += 1;
             let fetched = timeout(FETCH_TIMEOUT, keys.fetch(network)).await;
-            let fetched = fetched.unwrap_or_else(|_| Err(anyhow::anyhow!("no full answer within {FETCH_TIMEOUT:?}")));
+            let fetched =
+                fetched.unwrap_or_else(|_| Err(anyhow::anyhow!("no complete response within {FETCH_TIMEOUT:?}")));
             let text = fetched.as_ref().ok().cloned();
             if keys.take(fetched) {
                 self.changed.notify_one();
@@ -173,7 +174,7 @@ impl KeySets {
     pub(super) fn refuse_unknown_key(&self, key: &UnknownKey, searched: &[Option<Arc<str>>]) -> Status {
         let ask = |place: &usize| self.issuers.get(*place)?.as_ref()?.ask_for(key, searched.get(*place)?.as_ref());
         let invalid = match key.has_known_id {
-            true => "the token is not accepted: its signature is wrong",
+            true => "the token is not accepted: its signature is invalid",
             false => "the token is signed with a key that its issuer does not have",
         };
         // Each of them is asked, although one reason is enough.
@@ -190,7 +191,7 @@ impl KeySet {
         let stored = file.as_ref().filter(|file| file.path().exists()).and_then(|file| {
             let warn = |error: &anyhow::Error| {
                 let file = file.path().display();
-                tracing::warn!(issuer = issuer.issuer, %file, %error, "the stored keys of an issuer are not used");
+                tracing::warn!(issuer = issuer.issuer, %file, %error, "ignoring the stored keys of an issuer");
             };
             file.load(issuer, now).inspect_err(warn).ok()
         });
@@ -218,16 +219,19 @@ impl KeySet {
         let first_seen = *state.unknown.entry(key.digest).or_insert(state.begun);
         let is_answered = state.fresh.is_some_and(|attempt| attempt > first_seen);
         match &state.text {
-            None => Some(format!("this replica could not fetch the keys of issuer {name} yet, and goes on trying")),
+            None => {
+                Some(format!("this replica has not been able to fetch the keys of issuer {name} yet, and is retrying"))
+            }
             // New keys are in force a moment after they were fetched.
             Some(text) if is_answered && searched.is_some_and(|searched| Arc::ptr_eq(searched, text)) => None,
             // A wrong signature is likelier than a new key, so its sender does not wait for an issuer that is down.
             Some(_) if key.has_known_id && state.failure.is_some() => None,
             Some(_) if key.has_known_id => Some(format!(
-                "the token's signature is wrong, or its key was replaced: this replica is fetching those of issuer {name}"
+                "the token's signature is invalid, or its key was replaced: this replica is fetching the keys of \
+                 issuer {name}"
             )),
             Some(_) => Some(format!(
-                "the token names a key that this replica does not know yet: it is fetching those of issuer {name}"
+                "the token names a key that this replica does not know yet: it is fetching the keys of issuer {name}"
             )),
         }
     }
@@ -252,7 +256,7 @@ impl KeySet {
                 let error = format!("{error:#}");
                 if state.failure.as_ref() != Some(&error) {
                     let has_keys = state.text.is_some();
-                    tracing::warn!(issuer, error, has_keys, "cannot fetch the keys of an issuer: trying again");
+                    tracing::warn!(issuer, error, has_keys, "cannot fetch the keys of an issuer: retrying");
                 }
                 state.failure = Some(error);
                 false
@@ -269,7 +273,7 @@ impl KeySet {
         let mut conn = connecting.with_context(|| format!("cannot connect to {address}"))?;
         if url.is_https() {
             let connecting = connect_by_host_name(conn, url.host(), authorities, Arc::clone(&network.clock)).await;
-            conn = connecting.with_context(|| format!("cannot make a secure connection to {address}"))?;
+            conn = connecting.with_context(|| format!("cannot establish a TLS connection to {address}"))?;
         }
         let answer = get(conn, url, token).await.with_context(|| self.issuer.jwks.to_string())?;
         let text = tenure_text::file::text(&answer);
@@ -326,15 +330,15 @@ async fn get(conn: Conn, url: &KeySetUrl, token: Option<HeaderValue>) -> anyhow:
             // Another address may be anybody's. What follows the path is often random, and would make each error a new one.
             let to = answer.headers().get(header::LOCATION).and_then(|to| to.to_str().ok()?.split('?').next());
             let to = to.unwrap_or_default();
-            bail!("the server answers with {moved} to {to:?}, which is not followed: name the right address in jwks")
+            bail!("the server responded with {moved} to {to:?}, which is not followed: set jwks to the correct address")
         }
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if !has_token => {
-            bail!("the server answers with {}: it may want a token (jwks_token_file)", answer.status())
+            bail!("the server responded with {}: it may require a token (jwks_token_file)", answer.status())
         }
-        other => bail!("the server answers with {other}"),
+        other => bail!("the server responded with {other}"),
     }
     let body = Limited::new(answer.into_body(), MAX_BYTES).collect().await;
-    let body = body.map_err(|error| anyhow::anyhow!("the answer was not read to its end: {error}"))?;
+    let body = body.map_err(|error| anyhow::anyhow!("cannot read the whole response: {error}"))?;
     Ok(body.to_bytes())
 }
 

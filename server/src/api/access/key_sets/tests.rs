@@ -244,7 +244,7 @@ async fn fetch_over(version: &'static SupportedProtocolVersion) {
             yield_now().await;
         }
         let refusal = replica.call(&key.token()).expect_err("there are no keys");
-        assert!(refusal.message().contains("could not fetch the keys of issuer https://id.example.net"), "{refusal}");
+        assert!(refusal.message().contains("able to fetch the keys of issuer https://id.example.net"), "{refusal}");
     }
     assert_eq!(server.requests(), 1, "nothing was sent to a server that could be anybody's");
 }
@@ -307,7 +307,7 @@ async fn new_key_under_the_id_of_the_old_one_is_fetched() {
     *server.answer.lock() = Answer::Never;
     tokio::time::sleep(2 * REFRESH_INTERVAL).await;
     let refusal = replica.call(&old.token()).expect_err("its key was replaced");
-    assert!(refusal.code() == Code::Unauthenticated && refusal.message().contains("signature is wrong"), "{refusal}");
+    assert!(refusal.code() == Code::Unauthenticated && refusal.message().contains("signature is invalid"), "{refusal}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -399,7 +399,7 @@ async fn replica_without_an_answer_refuses_tokens_with_the_reason_until_it_has_o
     for _ in 0..5 {
         let refusal = replica.call(&key.token()).expect_err("there are no keys");
         assert_eq!(refusal.code(), Code::Unavailable, "{refusal}");
-        assert!(refusal.message().contains("could not fetch the keys of issuer https://id.example.net"), "{refusal}");
+        assert!(refusal.message().contains("able to fetch the keys of issuer https://id.example.net"), "{refusal}");
         tokio::time::sleep(FETCH_TIMEOUT).await;
     }
     *server.answer.lock() = key_set(&[&key]);

@@ -268,7 +268,8 @@ impl PageToken {
         };
         if read != Self::new(read.node, read.id, read.place, query) {
             return Err(invalid(
-                "page_token belongs to a list with another namespace or label_selector, or another subleases_of or kind; every field but page_size must be as in the first call",
+                "page_token belongs to a list with a different namespace or label_selector, or a different \
+                 subleases_of or kind; every field but page_size must be the same as in the first call",
             ));
         }
         Ok(read)
@@ -295,7 +296,8 @@ fn is_lower_hex(token: &str) -> bool {
 
 pub(super) fn expired() -> Status {
     status::PAGE_TOKEN_EXPIRED.status(
-        "the pages of this list are not kept any more, or the replica that keeps them does not answer; list again from the first page",
+        "the pages of this list are no longer stored, or the replica that stores them does not respond; list again \
+         from the first page",
     )
 }
 

@@ -77,7 +77,7 @@ async fn flipped_bit_in_the_middle_of_the_log_refuses_to_start() {
     flipped[at] ^= 0x10;
     fs::write(&file, &flipped).expect("written");
     let why = refusal(&mut cluster).await;
-    assert!(why.contains("the Raft log is damaged") && why.contains("add the replica anew"), "{why}");
+    assert!(why.contains("the Raft log is damaged") && why.contains("add the replica again"), "{why}");
     assert_eq!(fs::read(&file).expect("readable"), flipped, "nothing was touched");
     fs::write(&file, &whole).expect("written");
     cluster.replica(1).start().await;
@@ -104,7 +104,7 @@ async fn any_flipped_byte_of_what_was_synced_is_refused() {
         fs::write(&file, &flipped).expect("written");
         let why = inspect(&file, None).expect_err("damage");
         assert!(
-            why.contains("is damaged") && why.contains("add the replica anew"),
+            why.contains("is damaged") && why.contains("add the replica again"),
             "byte {at} of {}: {why}",
             whole.len()
         );
@@ -121,7 +121,7 @@ async fn log_that_lost_its_end_is_refused_wherever_it_was_cut() {
         fs::write(&file, &whole[..length]).expect("written");
         let why = inspect(&file, None).expect_err("damage");
         assert!(
-            why.contains("its end is missing") && why.contains("add the replica anew"),
+            why.contains("its end is missing") && why.contains("add the replica again"),
             "{length} of {}: {why}",
             whole.len()
         );
@@ -197,12 +197,12 @@ async fn damaged_snapshot_refuses_to_start() {
     }
     let why = refusal(&mut cluster).await;
     assert!(
-        why.contains("were removed from it because a snapshot had them") && why.contains("add the replica anew"),
+        why.contains("were removed from it because a snapshot had them") && why.contains("add the replica again"),
         "{why}"
     );
     fs::write(dir.join("9999999-9.snap"), &whole).expect("written");
     let why = refusal(&mut cluster).await;
-    assert!(why.contains("another state") && why.contains("9999999-9.snap"), "{why}");
+    assert!(why.contains("does not match its name") && why.contains("9999999-9.snap"), "{why}");
 }
 
 #[tokio::test]

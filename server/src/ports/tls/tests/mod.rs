@@ -231,9 +231,12 @@ async fn files_that_cannot_be_used_are_refused_with_the_reason() {
                 key: authority.file("expired.key", &expired_key),
                 ..good.clone()
             },
-            "is not valid now",
+            "is not currently valid",
         ),
-        (TlsSettings { ca: authority.file("other-ca.pem", &Authority::new("prod").pem), ..good }, "is not valid now"),
+        (
+            TlsSettings { ca: authority.file("other-ca.pem", &Authority::new("prod").pem), ..good },
+            "is not currently valid",
+        ),
     ];
     for (settings, expected) in cases {
         let error = try_load(settings, TlsRole::Peer(1)).await.map(drop).unwrap_err();

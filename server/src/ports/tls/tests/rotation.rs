@@ -81,7 +81,7 @@ async fn list_of_a_removed_ca_blocks_neither_the_removal_nor_a_restart() {
     assert!(!port.admits(&of_old).await);
 
     port.restart().await;
-    assert!(port.tls.current().warnings().concat().contains("that no authority in"));
+    assert!(port.tls.current().warnings().concat().contains("that no CA in"));
     assert_eq!(port.tls.next_revocation_list_at(), None, "nobody renews that list");
     assert_eq!(port.put_lists(&[&port.list, &new.revoke(&[], 2100)]), []);
     assert_eq!(port.put_lists(&[&new.revoke(&[], 2100)]), []);

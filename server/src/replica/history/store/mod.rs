@@ -301,13 +301,13 @@ impl Store {
         }
         let mut holds = 0;
         for value in self.db.scan_prefix(b"b").values() {
-            for record in Block::decode(versioned(&value?)?).context("a block of holds")?.holds {
+            for record in Block::decode(versioned(&value?)?).context("a block of ownership records")?.holds {
                 record.hold()?;
                 holds += 1;
             }
         }
         for value in self.db.scan_prefix(b"h").values() {
-            Record::decode(versioned(&value?)?).context("a hold")?.hold()?;
+            Record::decode(versioned(&value?)?).context("an ownership record")?.hold()?;
             holds += 1;
         }
         Ok((holds, self.marks.complete_since))

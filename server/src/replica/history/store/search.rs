@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
         }
         for hold_key in db.range(revision_key(b"r", 0)..=revision_key(b"r", until)).values().rev() {
             let hold_key = hold_key?;
-            let value = db.get(&hold_key)?.context("a hold of the history is missing")?;
+            let value = db.get(&hold_key)?.context("an ownership record is missing from the history")?;
             let mut names = hold_key.get(1..).unwrap_or_default().split(|byte| *byte == 0).map(String::from_utf8_lossy);
             let key = LeaseKey::trusted(names.next().unwrap_or_default(), names.next().unwrap_or_default());
             if visit(key, Record::decode(versioned(&value)?)?.hold()?).is_break() {

@@ -100,7 +100,7 @@ fn key_verifies_what_its_type_its_use_and_its_algorithm_allow() {
 fn wrong_signature_asks_for_new_keys_only_if_no_id_tells_the_key() {
     let (old, new) = (Signer::new(Algorithm::ES256), Signer::new(Algorithm::ES256));
     let with = |more| owner(&issuers(&["audience = 'tenure'"], &[old.public(&more)]).unwrap(), &new.token(&json!({})));
-    assert!(with(json!({})).contains("its signature is wrong"));
+    assert!(with(json!({})).contains("its signature is invalid"));
     assert!(with(json!({ "kid": null })).starts_with("UnknownKey"));
 }
 
@@ -112,7 +112,7 @@ fn every_section_and_audience_of_an_issuer_counts() {
     let of = |audience| owner(&all, &signer.token(&json!({ "aud": audience })));
     assert_eq!([json!("cli"), json!(["x", "web"]), json!(["ci", "web"])].map(of), ["user:7"; 3]);
     assert_eq!(of(json!("ci")), "user:ci:7");
-    assert!(of(json!("vault")).contains("an audience that is not accepted here"));
+    assert!(of(json!("vault")).contains("audience is not accepted"));
     assert!(of(json!(null)).contains("has no audience"));
     assert!(issuers(&["audience = []"], &keys).unwrap_err().contains("must name at least one audience"));
     let error = issuers(&["audience = 7"], &keys).unwrap_err();
