@@ -155,7 +155,7 @@ async fn run(cli: Cli, inherited: Inherited) -> Result<(), Failed> {
     }
     registration.report(&client, &command);
     if !is_watchdog && global.output.is_some() && has_no_output(&command) {
-        note("warning: --output has no effect on this command; leave it out");
+        note("warning: --output has no effect on this command; remove it");
     }
     let flags = ForNewLeases::of(&command).filter(|_| !is_watchdog);
     let comparing = flags.map(|flags| tokio::spawn(flags.compare(client.clone(), namespace.clone())));

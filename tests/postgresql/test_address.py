@@ -77,7 +77,7 @@ def test_the_address_and_haproxy_follow_a_check_a_yield_and_a_link(hosts):
     serves(first)
     (FILES / first.name / "ready").unlink()
     serves(second)
-    assert "the check has failed (exit status: 22) curl" in log_of(f"web-{first.name}")
+    assert "the check failed (exit status: 22) curl" in log_of(f"web-{first.name}")
     assert status(f"http://{first.ip}:4040/leader") == "503" and "10.0.0.100" not in first.addresses()
     until(lambda: page(f"http://{first.ip}:4040/") == page(f"http://{second.ip}:4040/leader"), "both name the leader")
 

@@ -43,7 +43,7 @@ def test_a_check_that_hangs_leaves_no_process(end):
     checks = [check.format(seconds) for seconds, check in zip(names, HANGING.values(), strict=True)]
     processes = [elect(name, "--check", check, *flags) for name, check in zip(names.values(), checks, strict=True)]
     if end == "timeout":
-        until(lambda: all("has not ended within 2s" in log_of(it) for it in names.values()), "the checks have failed")
+        until(lambda: all("did not finish within 2s" in log_of(it) for it in names.values()), "the checks have failed")
     else:
         until(lambda: all(map(sleepers, names)), "the checks hang")
         for process in processes:
@@ -78,7 +78,7 @@ def test_processes_that_cannot_be_ended_do_not_pile_up():
     process = elect("stuck", *flags, "--check-failures", "2", user=AS_POSTGRES)
     until(lambda: len(sleepers(920)) == 4, "four runs hang")
     process.terminate()
-    assert process.wait(60) == 0 and "processes of the check are left" in log_of("stuck")
+    assert process.wait(60) == 0 and "the check left processes" in log_of("stuck")
     assert len(sleepers(920)) == 4
     for sleeper in sleepers(920):
         sleeper.kill()
@@ -141,7 +141,7 @@ def test_a_candidate_leaves_the_queue_at_its_first_failure():
 @pytest.mark.parametrize(
     ("flags", "error"),
     [
-        ("--check true --check-failures 0", "write a number from 1"),
+        ("--check true --check-failures 0", "use a number of at least 1"),
         ("--check true --check-interval 0s", "longer than 0"),
         ("--check true --check-timeout 0s", "longer than 0"),
         ("--check-failures 3", "--check <COMMAND>"),

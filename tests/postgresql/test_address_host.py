@@ -138,16 +138,16 @@ def test_a_deleted_address_and_its_route_return_before_the_next_renewal(scenes):
     scene.set_up()
     addresses = ["10.1.0.100/24", *["fd01::100/64"] * HAS_IPV6]
     scene.elect("deleted", addresses, duration="1h")
-    assert "has deleted" not in log_of(scene.log)
+    assert "something deleted" not in log_of(scene.log)
     for address in addresses:
         scene.host.run_ip(f"address flush dev eth1 to {address}")
         scene.wait_for(*addresses)
-        said = f"something has deleted {address.partition('/')[0]} from eth1"
+        said = f"something deleted {address.partition('/')[0]} from eth1"
         until(lambda said=said: said in log_of(scene.log), "it says so")
     until(scene.is_reached, "the neighbour reaches the address")
     scene.host.run_ip("route flush dev eth1")
     until(scene.is_reached, "the route is back")
-    assert log_of(scene.log).count("has deleted") == len(addresses)
+    assert log_of(scene.log).count("something deleted") == len(addresses)
 
 
 def test_the_same_address_that_somebody_else_has_added_stays(scenes):

@@ -81,7 +81,7 @@ impl Cli {
         };
         if duration.is_zero() {
             return Err(Failed::Usage("--duration must be greater than 0".into())
-                .hint("change --duration to the time for which the lease lasts without a renewal, such as 15s"));
+                .hint("set --duration to how long the lease lasts without a renewal, such as 15s"));
         }
         Ok(())
     }
@@ -146,7 +146,7 @@ fn other_command(command: &str, words: &[OsString]) -> Option<&'static str> {
         ("cron", "list" | "ls" | "status" | "info" | "-l") => "`tenure jobs` lists the jobs",
         ("shards" | "groups", "list" | "ls" | "status" | "info") => "`tenure groups` lists the groups",
         ("cron", "run" | "trigger" | "pause" | "suspend" | "resume" | "cancel" | "stop") => {
-            "use `tenure jobs run NAME`, or pause, resume or cancel in the place of run"
+            "use `tenure jobs run NAME`, or replace run with pause, resume or cancel"
         }
         ("cron" | "jobs" | "shards" | "groups", "delete" | "remove" | "rm") => {
             "stop its processes, and then use `tenure delete NAME`"

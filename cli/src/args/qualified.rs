@@ -19,7 +19,7 @@ pub(crate) fn resolve(cli: &mut Cli, has_namespace_flag: bool) -> Result<(), Fai
         let first = chosen.get_or_insert_with(|| namespace.to_owned());
         if first != namespace {
             return Err(Failed::Usage(format!("the leases are in different namespaces: {first} and {namespace}"))
-                .hint("one command works in one namespace; write the same NAMESPACE/ before each name, or use -n"));
+                .hint("a command works in one namespace; use the same NAMESPACE/ before each name, or use -n"));
         }
         *argument = name.to_owned();
     }

@@ -42,9 +42,9 @@ pub(crate) fn notice(command: &Command) -> Option<impl Fn(&Silence) + Send + Syn
 
 fn text(silence: &Silence, for_ever: bool) -> String {
     let until = if for_ever {
-        "until a replica answers".to_owned()
+        "until a replica responds".to_owned()
     } else {
         format!("for another {} (--timeout)", short(silence.left))
     };
-    format!("no answer yet; trying {until}")
+    format!("no response yet; trying {until}")
 }

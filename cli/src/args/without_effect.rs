@@ -62,7 +62,7 @@ impl ForNewLeases {
                 continue;
             };
             let text =
-                format!("warning: {namespace}/{name} exists already, so this has no effect: {}", flags.join(" "));
+                format!("warning: {namespace}/{name} already exists, so this has no effect: {}", flags.join(" "));
             let (written, wait) = oneshot::channel();
             // A full stderr must not stop the renewals. Without a thread the warning is lost, and the work goes on.
             let _ = std::thread::Builder::new().spawn(move || {

@@ -77,17 +77,17 @@ fn majority_hints(flags: &Flags) -> Vec<String> {
     let health = command::tenure(&["cluster", "health"], &[]);
     let stale = if flags.has("--stale") { "--stale" } else { "`tenure get --stale`" };
     vec![
-        format!("a majority of the replicas must be up: `{health}` shows which are not"),
-        format!("{stale} reads what one replica has, which may be old"),
+        format!("a quorum of replicas must be up: `{health}` shows which are down"),
+        format!("{stale} reads one replica's local state, which may be out of date"),
     ]
 }
 
 /// Returns what to change after a refusal for missing credentials or rights.
 fn access_hint(reason: &str) -> Option<&'static str> {
     Some(match reason {
-        "CREDENTIALS_MISSING" => "show who you are: --cert and --key, or --token-file",
+        "CREDENTIALS_MISSING" => "authenticate with --cert and --key, or with --token-file",
         "CREDENTIALS_INVALID" => "change --cert and --key, or --token-file",
-        "CREDENTIALS_EXPIRED" => "put a new token into the file of --token-file",
+        "CREDENTIALS_EXPIRED" => "write a new token to the file that --token-file names",
         _ => return None,
     })
 }
@@ -95,12 +95,12 @@ fn access_hint(reason: &str) -> Option<&'static str> {
 /// Returns what to change after a handshake that failed, if one did.
 fn tls_hint(failure: &Failure) -> Option<&'static str> {
     let hints = [
-        (Cause::ServerRequiresTls, "give --ca FILE, the certificates of the cluster's authority"),
-        (Cause::ServerWithoutTls, "leave out --ca, which TENURE_CA or a context may have set"),
+        (Cause::ServerRequiresTls, "pass --ca FILE with the cluster's CA certificates"),
+        (Cause::ServerWithoutTls, "remove --ca, which TENURE_CA or a context may have set"),
         (Cause::OwnCertificate, "change --cert and --key"),
         (Cause::WrongServerId, "change --server-id"),
-        (Cause::MissingServerId, "give --server-id, the SPIFFE id of the servers"),
-        (Cause::ServerCertificate, "change --ca, or change --endpoints to names that the certificate has"),
+        (Cause::MissingServerId, "pass --server-id with the SPIFFE ID of the servers"),
+        (Cause::ServerCertificate, "change --ca, or change --endpoints to names that are in the server's certificate"),
     ];
     // The last attempt may have had no time left to fail in the same way.
     let had = |cause| failure.cause == Some(cause) || failure.earlier_causes.contains_key(&cause);
@@ -150,7 +150,7 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
         (_, Some("SHARDS_MISMATCH")) if flags.has("--holder") => &shards_hint(failure.metadata.get("shards"), flags),
         (_, Some("RECLAIMED")) if flags.has("--count") => "give each worker its own --holder",
         (_, Some("RIGHT_MISSING")) => {
-            &format!("`{whoami}` shows who you are to the cluster, and `tenure can` what you may do")
+            &format!("`{whoami}` shows your identity, and `tenure can` checks your permissions")
         }
         // The cluster is up. The new replica does not answer, and the message has its address.
         (Error::NotApplied(_), Some("NEW_REPLICA_UNREACHABLE")) => return hints,
@@ -166,19 +166,21 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
             )
         }
         (Error::Misuse(_), Some("REQUEST_ID_REUSED")) if flags.has("--request-id") => {
-            "change --request-id, or repeat the command unchanged"
+            "change --request-id, or retry the command unchanged"
         }
         (Error::Relist(_), Some("REVISION_UNKNOWN" | "REVISION_COMPACTED")) if flags.has("--after") => "change --after",
         (Error::Misuse(_), _) if failure.call == "endpoints" && failure.message.contains("uses TLS") => {
             "set --ca or TENURE_CA to the file with the cluster's CA certificates"
         }
         (Error::Misuse(_), _) if failure.call == "endpoints" => "change --endpoints or TENURE_ENDPOINTS",
-        (_, Some("UNKNOWN_CALL")) => "that replica runs an older tenured, which lacks this call: upgrade all replicas",
+        (_, Some("UNKNOWN_CALL")) => {
+            "that replica runs an older tenured, which does not support this request: upgrade all replicas"
+        }
         // The ports for peers and for HTTP answer a client like this.
         (Error::Misuse(_) | Error::NotApplied(_), _)
             if failure.code == Code::Unimplemented || failure.cause == Some(Cause::BrokenConnection) =>
         {
-            "use the port for clients (7400), not the one for replicas (7401) or for HTTP (7402)"
+            "use the client port (7400), not the peer port (7401) or the HTTP port (7402)"
         }
         // The SDK checks durations before it sends a request. It names no field.
         (Error::Misuse(_), _) if failure.cause == Some(Cause::WrongDuration) && flags.has("--duration") => {
@@ -188,7 +190,7 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
             &format!("-n sets the namespace; `{list}` shows all leases")
         }
         (Error::Refused(_), _) if failure.code == Code::FailedPrecondition && flags.has("--force") => {
-            "--force deletes the lease all the same; the holder's token becomes invalid"
+            "--force deletes the lease anyway; the holder's token becomes invalid"
         }
         _ => return hints,
     };

@@ -23,8 +23,9 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
 /// Parses the retention of a lease that a command creates.
 pub(crate) fn parse_retention(text: &str) -> Result<Duration, String> {
     if text.trim().eq_ignore_ascii_case("forever") {
-        return Err("a lease that is kept for ever needs a manifest with spec.retention: forever (see `tenure apply`)"
-            .to_owned());
+        return Err(
+            "to keep a lease forever, use a manifest with spec.retention: forever (see `tenure apply`)".to_owned()
+        );
     }
     parse_duration(text)
 }
@@ -46,7 +47,7 @@ pub(crate) fn parse_token(text: &str) -> Result<u64, String> {
         .parse()
         .ok()
         .filter(|token| *token > 0)
-        .ok_or_else(|| format!("{text:?} is not a token, which is the number that `tenure acquire` printed"))
+        .ok_or_else(|| format!("{text:?} is not a token: use the number that `tenure acquire` printed"))
 }
 
 /// Formats a duration with at most two units: `500ms`, `12.3s`, `5m12s`, `3h5m`, `2d4h`.

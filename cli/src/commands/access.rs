@@ -76,7 +76,7 @@ pub(crate) async fn whoami(client: &Client, printer: Printer) -> Result<(), Fail
         }),
         Some(Output::Name) => printer.line(&answer.principal),
         None | Some(Output::Table | Output::Wide) if answer.principal.is_empty() => {
-            printer.line("The cluster does not authenticate you: it takes calls from everybody.")
+            printer.line("The cluster does not authenticate you: it accepts requests from any client.")
         }
         None | Some(Output::Table | Output::Wide) => printer.text(&printer.table(HEADERS).print(&[row(&answer)])),
     }

@@ -122,7 +122,7 @@ fn warn_of_other_namespaces(all: &[Document], given: &str) {
         let used = document.namespace(given);
         if named.insert(used) {
             let (file, place) = (&document.file, document.wanted.source.at("metadata.namespace"));
-            note(&format!("warning: {file}: {place}: the namespace {used} is used, and not {given} of -n"));
+            note(&format!("warning: {file}: {place}: using the namespace {used} instead of {given} from -n"));
         }
     }
 }

@@ -55,19 +55,19 @@ async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> F
         Ok(Some(lease)) if period(&lease).is_some_and(|period| period.paused) && runners(&lease).is_some() => {
             let runners = runners(&lease).unwrap_or_default();
             Failed::Refused(format!("{namespace}/{name} is a paused job that has runners: {runners}"))
-                .hint("stop them first, because they would register the job anew")
-                .hint("one that was killed counts for three minutes; --force does not wait for that")
+                .hint("stop them first, because they would register the job again")
+                .hint("a runner that was killed stays registered for three minutes; --force does not wait for that")
         }
         Ok(Some(lease)) if lease.subleases > 0 => {
             Failed::Refused(format!("{namespace}/{name} is held by {}", sharers(&lease)))
-                .hint("--force deletes it all the same; the tokens of its holders become invalid")
+                .hint("--force deletes it anyway; its holders' tokens become invalid")
         }
         Ok(Some(lease)) if lease.state() == State::Held => {
             let left = duration(lease.expires_in.as_ref())
                 .map_or_else(String::new, |left| format!(" for another {} unless renewed", short(left)));
             let place = format!("{namespace}/{name}");
             Failed::Refused(format!("{place} is held by {}{left}", lease.holder))
-                .hint("--force deletes it all the same; the holder's token becomes invalid")
+                .hint("--force deletes it anyway; the holder's token becomes invalid")
         }
         _ => error.into(),
     }
@@ -77,7 +77,7 @@ async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> F
 async fn delete_one(client: &Client, namespace: &str, name: &str, force: bool) -> Result<v1::Lease, Failed> {
     let request = DeleteRequest { namespace: namespace.into(), name: name.into(), force, ..Default::default() };
     let mut revoked = Vec::new();
-    let mut why = "it gets new holders again and again".to_owned();
+    let mut why = "new holders keep acquiring it".to_owned();
     for _ in 0..MAX_REVOKE_ROUNDS {
         match client.raw().delete(request.clone()).await {
             Ok(answer) => return Ok(answer.lease.unwrap_or_default()),
@@ -100,12 +100,12 @@ async fn delete_one(client: &Client, namespace: &str, name: &str, force: bool) -
         }
     }
     let count = revoked.len();
-    Err(Failed::Unknown(format!("{count} holds of {namespace}/{name} are revoked, but it may still exist: {why}")))
+    Err(Failed::Unknown(format!("{count} holders of {namespace}/{name} were revoked, but it may still exist: {why}")))
 }
 
 pub(crate) async fn delete(client: &Client, printer: Printer, namespace: &str, args: DeleteArgs) -> Result<(), Failed> {
     if args.names.is_empty() {
-        return Err(Failed::Usage("delete needs the name of a lease".into()).hint("give NAME"));
+        return Err(Failed::Usage("delete needs the name of a lease".into()).hint("specify NAME"));
     }
     let mut tally = Tally::default();
     for name in args.names {

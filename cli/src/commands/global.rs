@@ -138,14 +138,14 @@ impl Global {
     pub(crate) fn tls(&self) -> Result<Option<Tls>, String> {
         let tls = |ca: &PathBuf| self.server_id.iter().fold(Tls::new(ca), Tls::server_id);
         match (&self.ca, &self.cert, &self.key) {
-            (_, Some(_), None) => Err("--cert needs --key, the file with the private key of the certificate".into()),
-            (_, None, Some(_)) => Err("--key needs --cert, the file with the certificate of the key".into()),
-            (None, Some(_), _) => Err("--cert needs --ca, the certificates of the cluster's authority".into()),
+            (_, Some(_), None) => Err("--cert needs --key, the file with the certificate's private key".into()),
+            (_, None, Some(_)) => Err("--key needs --cert, the file with the matching certificate".into()),
+            (None, Some(_), _) => Err("--cert needs --ca, the file with the cluster's CA certificates".into()),
             (None, ..) if self.token_file.is_some() => {
-                Err("--token-file needs --ca, the certificates of the cluster's authority".into())
+                Err("--token-file needs --ca, the file with the cluster's CA certificates".into())
             }
             (None, ..) if self.server_id.is_some() => {
-                Err("--server-id needs --ca, the certificates of the cluster's authority".into())
+                Err("--server-id needs --ca, the file with the cluster's CA certificates".into())
             }
             (None, ..) => Ok(None),
             (Some(ca), Some(cert), Some(key)) => Ok(Some(tls(ca).certificate(cert, key))),

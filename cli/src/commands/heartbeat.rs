@@ -115,7 +115,7 @@ pub(crate) async fn heartbeat(
         }
     } else {
         match heartbeat.stop().await {
-            Ok(()) if beating => note(&format!("{place} is released: others see at once that it has left")),
+            Ok(()) if beating => note(&format!("{place} is released: others see immediately that it has left")),
             Ok(()) => {}
             Err(error) => {
                 if was_ready {
@@ -143,7 +143,7 @@ fn node_name(host: &str) -> Result<String, Failed> {
         Ok(name)
     } else {
         Err(Failed::Usage(format!("this machine's host name {host:?} cannot be a node name, which is a DNS subdomain"))
-            .hint("give NAME"))
+            .hint("specify NAME"))
     }
 }
 
@@ -187,7 +187,7 @@ impl Shown {
 
 fn lost(reason: &LostReason) -> String {
     let (why, last_error) = split_loss(reason);
-    format!("{why}; trying to get the lease again{last_error}")
+    format!("{why}; trying to acquire the lease again{last_error}")
 }
 
 #[cfg(test)]

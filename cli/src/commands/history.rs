@@ -64,7 +64,7 @@ pub(crate) async fn history(
     let left_out = account.unwrap_or_default().left_out;
     if answer.holds.iter().any(|hold| hold.holder == SHARED_HOLDER) {
         shared = sublease_holds(client, request).await.unwrap_or_else(|error| {
-            note(&format!("the holds of the subleases cannot be read: {error}"));
+            note(&format!("cannot read the history of the subleases: {error}"));
             Vec::new()
         });
     }

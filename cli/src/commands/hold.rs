@@ -189,7 +189,7 @@ pub(crate) async fn acquire(
         Ok(lease) => lease,
         Err(Failed::Interrupted) => {
             // The caller gets no token, so nothing that this request was granted may be left.
-            let left = format!("whatever it got runs out within {}", short(args.duration));
+            let left = format!("any lease that it was granted runs out within {}", short(args.duration));
             leave::give_up(&place, &left, acquiring.give_up(), &mut signals).await;
             return Err(Failed::Interrupted);
         }
@@ -248,9 +248,9 @@ async fn take_back(
     };
     let text = format!("the token could not be printed: {error}");
     match client.raw().release(request).await {
-        Ok(_) => Failed::NotDone(text).hint(format!("{place} was granted and is released again: nothing is held")),
+        Ok(_) => Failed::NotDone(text).hint(format!("{place} was granted and then released: nothing is held")),
         Err(failed) => Failed::Unknown(text).hint(format!(
-            "{place} is held by {} with token {} for {} more at most, as it could not be released: {failed}",
+            "{place} is held by {} with token {} for up to {}, because it could not be released: {failed}",
             lease.holder,
             lease.token,
             short(duration)
@@ -348,7 +348,7 @@ pub(crate) async fn denied(client: &Client, asked: &Asked<'_>, mut lease: v1::Le
     let wait = if asked.wait.is_some() { "make --wait longer" } else { "--wait 30s waits for it in the queue" };
     if lease.subleases > 0 {
         let holders = holders(&lease.holder, lease.subleases);
-        let first = if lease.waiters > 0 { ", or others wait before it" } else { "" };
+        let first = if lease.waiters > 0 { ", or other waiters are ahead of it" } else { "" };
         return Failed::Refused(format!("{waited}{place} is held by {holders}, and this request does not fit{first}"))
             .hint(wait);
     }
@@ -385,15 +385,18 @@ fn renewed(place: &str, token: u64, answer: v1::RenewResponse) -> Result<Renewed
             let now = if lost.holder.is_empty() { String::new() } else { format!("; {} holds it now", lost.holder) };
             Err(match lost.reason() {
                 EndReason::UnknownToken => Failed::Refused(format!(
-                    "token {token} is not known: this cluster never granted it, or it ended more than 5 minutes ago"
+                    "token {token} is unknown: this cluster never granted it, or it ended more than 5 minutes ago"
                 ))
                 .hints(hint::change(&["--token"])),
                 EndReason::Preempted => {
-                    Failed::Refused(format!("{place} was asked to yield, and cannot be renewed any more (PREEMPTED)"))
-                        .hint("stop the work and release the lease, so that the next holder need not wait for its end")
+                    Failed::Refused(format!("{place} was asked to yield, and can no longer be renewed (PREEMPTED)"))
+                        .hint(
+                            "stop the work and release the lease, so that the next holder does not have to wait for it \
+                             to expire",
+                        )
                 }
                 EndReason::WrongLease => {
-                    Failed::Refused(format!("token {token} belongs to another lease than {place}"))
+                    Failed::Refused(format!("token {token} belongs to a lease other than {place}"))
                         .hints(hint::change(&["NAME", "--token"]))
                 }
                 reason => {
@@ -401,13 +404,13 @@ fn renewed(place: &str, token: u64, answer: v1::RenewResponse) -> Result<Renewed
                     let what =
                         if place.ends_with(&token.to_string()) { String::new() } else { format!("{place} is lost: ") };
                     Failed::Refused(format!(
-                        "{what}token {token} is over ({}){now}",
+                        "{what}token {token} is no longer valid ({}){now}",
                         view::reason(reason).unwrap_or("UNKNOWN")
                     ))
                 }
             })
         }
-        None => Err(Failed::Refused(format!("{place}: the answer to the renewal was empty"))),
+        None => Err(Failed::Refused(format!("{place}: the renewal response was empty"))),
     }
 }
 
@@ -418,7 +421,7 @@ fn unpublished(place: &str, error: &v1::DataError) -> Failed {
     match error.reason.as_str() {
         "OUTCOME_UNKNOWN" | "UNKNOWN_ANSWER" => Failed::Unknown(text("may or may not be published")),
         _ if error.retry_delay.is_some() => Failed::NotDone(text("is not published")).hint("run the command again"),
-        _ => Failed::Usage(text("is not published")).hint("change --data, or leave it out"),
+        _ => Failed::Usage(text("is not published")).hint("change or remove --data"),
     }
 }
 
@@ -484,7 +487,7 @@ pub(crate) async fn release(
         Outcome::AlreadyReleased => match ended(client, lease, args.token).await {
             Some(EndReason::Released) => format!("{place} was released before"),
             Some(reason) => format!(
-                "{place} was not held any more: that hold has ended before ({})",
+                "{place} was not held any more: ownership had already ended ({})",
                 view::reason(reason).unwrap_or("UNKNOWN")
             ),
             None => format!("{place} was not held any more"),

@@ -97,7 +97,7 @@ struct CancelArgs {
 
 fn parse_due_time(text: &str) -> Result<Timestamp, String> {
     let time = text.parse().ok().filter(|time: &Timestamp| time.subsec_nanosecond() == 0 && time.as_second() > 0);
-    time.ok_or_else(|| "write a due time as `tenure history` shows it, such as 2027-01-31T02:30:00Z".to_owned())
+    time.ok_or_else(|| "use a scheduled time as `tenure history` shows it, such as 2027-01-31T02:30:00Z".to_owned())
 }
 
 #[derive(clap::Args, Debug)]
@@ -124,7 +124,7 @@ struct RunArgs {
 
 pub(crate) async fn jobs(client: &Client, printer: Printer, namespace: &str, args: JobsArgs) -> Result<(), Failed> {
     if args.command.is_some() && (args.scope.all_namespaces || args.scope.selector.is_some()) {
-        return Err(Failed::Usage("-A and -l go with `tenure jobs` alone, or after `tenure jobs list`".into()));
+        return Err(Failed::Usage("use -A and -l only with `tenure jobs` alone, or after `tenure jobs list`".into()));
     }
     let job = |name| Job { client, printer, namespace, name };
     let command = args.command.unwrap_or(JobsCommand::List(args.scope));
@@ -223,7 +223,7 @@ impl Job<'_> {
             let is_unknown_action = error.failure().violations.iter().any(|(field, _)| field == "action");
             if is_unknown_action || error.failure().code == Code::Unimplemented {
                 return Failed::Refused(
-                    "the replica that has answered is of an earlier release, which cannot do this".into(),
+                    "the replica that responded runs an earlier release, which does not support this command".into(),
                 )
                 .hint("upgrade all replicas, and then run `tenure cluster upgrade --finish`");
             }
@@ -272,8 +272,8 @@ impl Job<'_> {
 
     async fn run(&self, args: &RunArgs) -> Result<(), Failed> {
         if !args.no_wait && self.get().await?.job.is_none_or(|job| job.runners.is_empty()) {
-            let hint = "start `tenure cron` for it on a cluster of version 8, or leave a request with --no-wait";
-            return Err(Failed::Refused(self.sentence("has no runner that takes requests")).hint(hint));
+            let hint = "start `tenure cron` for it on cluster version 8 or later, or submit a request with --no-wait";
+            return Err(Failed::Refused(self.sentence("has no runner that accepts requests")).hint(hint));
         }
         let lease = self.request_run(args.due).await?;
         if args.no_wait {
@@ -281,7 +281,7 @@ impl Job<'_> {
         }
         note(&self.sentence("has a run requested; its output stays with its runner"));
         let (job, wait) = (*lease.job.unwrap_or_default(), args.wait.unwrap_or(Duration::MAX));
-        let late = |_| self.still_requested(&job, &format!("has not made the run within {}", short(wait)));
+        let late = |_| self.still_requested(&job, &format!("did not finish the run within {}", short(wait)));
         let (lease, result) = timeout(wait, self.result(job.request)).await.map_err(late)??;
         self.print(&lease, &format!("has the result {}", results::words(&result)))?;
         if result.failed { Err(Failed::Reported(u8::try_from(result.code).unwrap_or(1).max(1))) } else { Ok(()) }
@@ -299,11 +299,11 @@ impl Job<'_> {
         match lease.job.as_ref() {
             _ if repeated == due.map(wire_time) => Ok(lease),
             Some(job) if job.request != 0 => Err(Failed::Refused(self.sentence("has another run requested"))
-                .hint(format!("wait for its end, or end it with `{}`", self.cancellation(job.request)))),
+                .hint(format!("wait for it to finish, or cancel it with `{}`", self.cancellation(job.request)))),
             _ => Err(Failed::Refused(
-                self.sentence("has a runner of an earlier release, which would use today's date"),
+                self.sentence("has a runner from an earlier release, which would use today's date"),
             )
-            .hint("upgrade or stop that runner; if the upgrade of the cluster has just been finished, wait a minute")),
+            .hint("upgrade or stop that runner; if the cluster upgrade has just finished, wait a minute")),
         }
     }
 
@@ -311,18 +311,20 @@ impl Job<'_> {
         let Some(job) = self.get().await?.job else { return Ok(()) };
         let next = job.next.and_then(|next| timestamp(next.due_time.as_ref()));
         if due > clock::now() {
-            return Err(Failed::Usage(format!("--due {due} is in the future")).hint("name the due time of a past run"));
+            return Err(
+                Failed::Usage(format!("--due {due} is in the future")).hint("specify the scheduled time of a past run")
+            );
         }
         let settled = timestamp(job.settled_until.as_ref());
         let is_open = next == Some(due) || (Some(due) > settled && cron::may_be_due_time(&job, due));
         let is_in_pause =
             job.periods.first().is_some_and(|now| now.paused && timestamp(now.since.as_ref()) < Some(due));
         if is_open && !is_in_pause {
-            return Err(Failed::Refused(self.sentence(&format!("has yet to make or leave out the run of {due}")))
-                .hint("wait for that, or the run would be made twice"));
+            return Err(Failed::Refused(self.sentence(&format!("still has the run of {due} pending")))
+                .hint("wait until it is completed, missed or skipped, or it would run twice"));
         }
         if !cron::may_be_due_time(&job, due) {
-            note(&format!("warning: {due} is no due time of this job; due times are given in UTC"));
+            note(&format!("warning: {due} is not a scheduled time of this job; scheduled times are in UTC"));
         }
         Ok(())
     }
@@ -334,7 +336,7 @@ impl Job<'_> {
     fn still_requested(&self, job: &v1::Job, why: &str) -> Failed {
         // Before cluster version 9 a cancellation cannot name its run, and might stop a scheduled one.
         let or_cancelled = job.account.as_ref().map(|_| format!(", or until `{}`", self.cancellation(job.request)));
-        let hint = format!("the request stays until it is made{}", or_cancelled.unwrap_or_default());
+        let hint = format!("the request stays pending until it has run{}", or_cancelled.unwrap_or_default());
         Failed::Unknown(self.sentence(why)).hint(hint)
     }
 

@@ -24,7 +24,7 @@ const PORT_OFFSET: u16 = 3;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct KubeconfigArgs {
-    /// Address of Tenure's Kubernetes API port [default: the first that answers of those that the servers name]
+    /// Address of Tenure's Kubernetes API port [default: the first advertised address that responds]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) server: Option<String>,
 }
@@ -116,8 +116,8 @@ async fn find(client: &Client, endpoints: &[String]) -> Result<String, Failed> {
         }
     }
     Err(Failed::NotDone(format!(
-        "no server accepts Kubernetes clients at {}: set listen.kube and advertise.kube in the configuration of the \
-         servers, or give --server",
+        "no server accepts Kubernetes clients at {}: set listen.kube and advertise.kube in the server configuration, \
+         or pass --server",
         tried.join(", ")
     )))
 }

@@ -76,7 +76,7 @@ pub(crate) struct WatchArgs {
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["name", "all_namespaces", "selector"])]
     pub(crate) subleases_of: Option<String>,
-    /// Start with the first change after this revision [default: the present]
+    /// Start with the first change after this revision [default: the current revision]
     #[arg(long, value_name = "REVISION")]
     pub(crate) after: Option<u64>,
     /// Include renewals
@@ -111,10 +111,10 @@ pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args
         return list(client, printer, namespace, args).await;
     }
     if args.scope.all_namespaces || args.scope.selector.is_some() {
-        return Err(Failed::Usage("NAME cannot be used with -A or -l".into()).hint("leave NAME out to list leases"));
+        return Err(Failed::Usage("NAME cannot be used with -A or -l".into()).hint("omit NAME to list leases"));
     }
     if args.subleases_of.is_some() {
-        return Err(Failed::Usage("NAME cannot be used with --subleases-of".into()).hint("leave one of them out"));
+        return Err(Failed::Usage("NAME cannot be used with --subleases-of".into()).hint("remove one of them"));
     }
     if args.watch {
         let [name] = names.as_slice() else {
@@ -263,7 +263,7 @@ pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, ar
     let WatchArgs { name, scope: Scope { all_namespaces, selector }, subleases_of, after, renewals, watch: _ } = args;
     if name.is_some() && (all_namespaces || selector.is_some()) {
         return Err(
-            Failed::Usage("NAME cannot be used with -A or -l".into()).hint("leave NAME out to watch many leases")
+            Failed::Usage("NAME cannot be used with -A or -l".into()).hint("omit NAME to watch multiple leases")
         );
     }
     let request = WatchRequest {
@@ -384,7 +384,7 @@ async fn follow_one(client: &Client, printer: Printer, namespace: &str, name: &s
             rows.show(&[lease], false)?;
         }
         Err(Error::Refused(_)) => {
-            note(&format!("There is no lease {namespace}/{name} yet; waiting until somebody creates it."))
+            note(&format!("There is no lease {namespace}/{name} yet; waiting for it to be created."))
         }
         Err(error) => return Err(error.into()),
     }
@@ -412,7 +412,7 @@ async fn follow(
     watch.require_quorum(true);
     if printer.watched {
         // Without this note the screen could stay empty for hours.
-        note(&format!("watching {place}; Ctrl-C ends it"));
+        note(&format!("watching {place}; press Ctrl-C to stop"));
     }
     printer.text(header)?;
     loop {

@@ -16,14 +16,14 @@ use crate::{
     },
 };
 
-const WARNING: &str =
-    "The old holder may go on until its next renewal. Until then only the fencing token protects a resource.";
+const WARNING: &str = "The previous holder may keep working until its next renewal. Until then only the fencing token \
+                       protects a resource.";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RevokeArgs {
     /// Lease name to revoke all current holders, or NAME:NUMBER for one permit, read lock or shard
     pub(crate) name: String,
-    /// Revoke only the holder with this fencing token, never a later holder [default: that of the present hold]
+    /// Revoke only the holder with this fencing token, never a later holder [default: the current token]
     #[arg(long, value_parser = parse_token)]
     pub(crate) token: Option<u64>,
 }
@@ -100,7 +100,7 @@ pub(crate) async fn revoke_subleases(
     match revoking.await {
         // The exit code of the error itself might promise that nothing has changed.
         Err(error) if !revoked.is_empty() => Err(Failed::Unknown(format!(
-            "{} holds of {namespace}/{name} are revoked, but not the others: {}",
+            "{} holders of {namespace}/{name} were revoked, but not the others: {}",
             revoked.len(),
             error.failure()
         ))),

@@ -68,7 +68,7 @@ impl ShareArgs {
     pub(crate) fn check(&self) -> Result<(), Failed> {
         match self.weight.zip(self.limit) {
             Some((weight, limit)) if weight > limit => {
-                Err(Failed::Usage(format!("--weight {weight} is above --limit {limit}, so it would never fit")))
+                Err(Failed::Usage(format!("--weight {weight} is above --limit {limit}, so it could never be granted")))
             }
             _ => Ok(()),
         }

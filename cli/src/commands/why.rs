@@ -71,5 +71,6 @@ pub(super) fn with_version_hint(error: Error, instead: &str) -> Failed {
     if error.reason() != Some("UNKNOWN_CALL") {
         return error.into();
     }
-    Failed::Refused("this command needs replicas of 0.1.6 or later".into()).hint(format!("until then, use `{instead}`"))
+    Failed::Refused("this command needs replicas that run 0.1.6 or later".into())
+        .hint(format!("until then, use `{instead}`"))
 }

@@ -37,10 +37,10 @@ pub(crate) struct YieldArgs {
     /// Hand the lease to the waiter with this holder name, regardless of its queue position [default: the first waiter]
     #[arg(long, value_name = "SUCCESSOR", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) to: Option<String>,
-    /// How long the holder may continue to renew [default: the drain time that it has named, or else its duration]
+    /// How long the holder may continue to renew [default: its own drain time, or else its lease duration]
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     pub(crate) drain: Option<Duration>,
-    /// Ask only the holder with this fencing token, never a later holder [default: that of the present hold]
+    /// Ask only the holder with this fencing token, never a later holder [default: the current token]
     #[arg(long, value_parser = parse_token)]
     pub(crate) token: Option<u64>,
     /// Maximum time to wait for the handover [default: the drain time, the duration and 10s]
@@ -91,7 +91,7 @@ pub(crate) async fn run(client: &Client, printer: Printer, namespace: &str, args
     let now = match timeout(limit, after_the_hold(client, lease)).await {
         Ok(Ok(now)) => now,
         Ok(Err(error)) => return Err(stands(format!("it cannot be watched: {error}"))),
-        Err(_) => return Err(stands(format!("its hold was not seen to end within {}", short(limit)))),
+        Err(_) => return Err(stands(format!("no release or expiry was observed within {}", short(limit)))),
     };
     print(now.as_ref(), &format!("{place}: {}", held_now(now.as_ref())))?;
     // A successor that shares the lease gets the lowest free sublease, which need not be the one that was watched.
@@ -115,7 +115,7 @@ fn refused(error: Error, namespace: &str, name: &str) -> Failed {
     let hint = match error.reason() {
         Some("NO_SUCH_WAITER") => Some(format!("change --to; `{}` shows who waits", quoted(&["get", parent]))),
         Some("LEASE_IS_SHARED") => Some(format!(
-            "name one holder or shard as NAME:NUMBER; `{}` shows them",
+            "specify one holder or shard as NAME:NUMBER; `{}` shows them",
             quoted(&["list", "--subleases-of", name])
         )),
         _ => None,

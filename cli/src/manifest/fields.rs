@@ -242,12 +242,12 @@ pub(super) fn tenure(mut document: Fields, line: usize) -> Result<Wanted, Wrong>
         (Some(holder), Some(duration), data) => Some(Hold { holder, duration, data }),
         (Some(_), None, _) => {
             return Err(
-                spec.wrong("holder", "spec.holder needs spec.duration beside it: a hold always ends".to_owned())
+                spec.wrong("holder", "spec.holder needs spec.duration: every grant must have an expiry".to_owned())
             );
         }
         (None, None, None) => None,
         (None, _, _) => {
-            return Err(spec.wrong("", "spec.duration and spec.holderData need spec.holder beside them".to_owned()));
+            return Err(spec.wrong("", "spec.duration and spec.holderData need spec.holder".to_owned()));
         }
     };
     Ok(wanted)
@@ -279,7 +279,7 @@ pub(super) fn kubernetes(document: Fields, line: usize) -> Result<Wanted, Wrong>
         (Some(_), None) => {
             return Err(spec.wrong(
                 "holderIdentity",
-                "spec.holderIdentity needs spec.leaseDurationSeconds beside it: a hold always ends".to_owned(),
+                "spec.holderIdentity needs spec.leaseDurationSeconds: every grant must have an expiry".to_owned(),
             ));
         }
         (Some(holder), Some(seconds)) => {

@@ -96,7 +96,7 @@ fn of_any_kind(node: Node, path: &str, expected: Option<&str>, skipped: usize) -
         }
         (version, _, None) => {
             let missing = if version.is_none() { "apiVersion" } else { "kind" };
-            return Err(document.wrong("", format!("{missing} is missing: a lease begins with apiVersion and kind")));
+            return Err(document.wrong("", format!("{missing} is missing: a lease starts with apiVersion and kind")));
         }
     };
     let is_list = kind == "List" || kind == "LeaseList";

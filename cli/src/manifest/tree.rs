@@ -33,7 +33,7 @@ const RULES: Rules = Rules { max_depth: MAX_DEPTH, max_values: 500_000, max_byte
 /// Returns the message for a part that is too long.
 pub(super) fn too_long() -> String {
     let bound = MAX_PART_BYTES / 1_000_000;
-    format!("no lease ends within {bound} MB from here, and one lease may not be longer: is this the right file?")
+    format!("no lease ends within {bound} MB from here, which is the size limit for one lease: is this the right file?")
 }
 
 /// The receiver of the documents of a file.

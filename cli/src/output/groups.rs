@@ -88,11 +88,14 @@ impl Group {
         let mut remarks = vec![format!("{}/{} has {shards} and {workers}. {free}.", lease.namespace, lease.name)];
         if self.failing > 0 {
             let history = command::tenure(&["history", &lease.name], &[("-n", &lease.namespace)]);
-            remarks.push(format!("The work on {} is failing; `{history}` shows how.", counted(self.failing, "shard")));
+            remarks.push(format!(
+                "The work on {} is failing; `{history}` shows the failures.",
+                counted(self.failing, "shard")
+            ));
         }
         let left_out = queue.iter().filter(|worker| worker.left_out).take(MAX_NAMED);
         remarks.extend(
-            left_out.map(|worker| format!("{} is left out for now, because its shards have failed.", worker.holder)),
+            left_out.map(|worker| format!("{} is excluded for now, because its shards have failed.", worker.holder)),
         );
         let workers = self.workers.as_deref().unwrap_or_default();
         if !has_table && !workers.is_empty() {

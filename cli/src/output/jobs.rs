@@ -70,7 +70,7 @@ pub(crate) fn remarks(lease: &v1::Lease) -> Vec<String> {
     let repeated =
         left_out::account(lease).filter(|account| account.is_repeat).map(|it| time_or_dash(it.request_due_time));
     let requested = (job.request > 0).then(|| match repeated {
-        Some(due) => format!("A run is requested that repeats the one of {due} (request {}).", job.request),
+        Some(due) => format!("A rerun of {due} is requested (request {}).", job.request),
         None => format!("A run is requested (request {}).", job.request),
     });
     [paused, requested, period(lease).map(|_| runners), left_out::remark(lease)].into_iter().flatten().collect()

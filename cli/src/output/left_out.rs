@@ -37,17 +37,17 @@ pub(crate) fn sentence(record: &v1::LeftOut, outcome: Outcome) -> String {
         Outcome::Missed => "missed",
         Outcome::GivenUp => "given up",
         Outcome::Skipped => "skipped",
-        Outcome::Unspecified => "left out",
+        Outcome::Unspecified => "missed or skipped",
     };
     let why = match record.reason() {
         Reason::NoRunner => ", as no runner asked in time",
         Reason::TooLate => ", as it was too late for --start-within",
-        Reason::Replaced => " for a later run",
+        Reason::Replaced => " in favour of a later run",
         Reason::Unfinished => " unfinished",
-        Reason::Overlap => ", as an earlier run went on",
+        Reason::Overlap => ", as an earlier run was still active",
         Reason::Pause => " during a pause",
         Reason::Operator => " by an operator",
-        Reason::Restore => ", unless they were made after the backup that was restored",
+        Reason::Restore => ", unless they ran after the restored backup was taken",
         Reason::Unknown | Reason::Unspecified => " for an unknown reason",
     };
     format!("{runs} {what}{why}")
@@ -75,7 +75,11 @@ pub(crate) fn cell(lease: &v1::Lease) -> Option<Cell> {
 pub(crate) fn remark(lease: &v1::Lease) -> Option<String> {
     let account = account(lease)?;
     let newest = account.left_out.iter().find(|record| !account.has_missed || record.outcome() == Outcome::Missed)?;
-    Some(format!("Due times left out: {}. Most recently, {}.", totals(account)?, sentence(newest, newest.outcome())))
+    Some(format!(
+        "Runs that were not completed: {}. Most recently, {}.",
+        totals(account)?,
+        sentence(newest, newest.outcome())
+    ))
 }
 
 #[derive(Debug, Serialize)]

@@ -40,7 +40,7 @@ pub(crate) fn remark(lease: &v1::Lease) -> Option<String> {
     let results = lease.results.as_ref()?;
     let (last, when) = (results.last.as_ref()?, time_or_dash(results.last_time));
     if !last.failed {
-        return lease.job.as_ref().map(|_| format!("The last run has succeeded at {when}."));
+        return lease.job.as_ref().map(|_| format!("The last run succeeded at {when}."));
     }
     let success = results.last_success_time.map_or_else(
         || "No success is known".to_owned(),

@@ -109,15 +109,18 @@ impl Runs {
         let place = format!("{}/{}", lease.namespace, lease.name);
         let mut remarks = vec![match timestamp(lease.done_until.as_ref()) {
             Some(time) => format!("{place} is done until {time}."),
-            None if lease.results.is_some() => format!("{place} has no completed due time yet."),
+            None if lease.results.is_some() => format!("{place} has not completed a scheduled run yet."),
             None => format!("{place} has no completed run yet."),
         }];
         if let Some(due) = timestamp(lease.due_time.as_ref()).filter(|_| lease.state() == State::Held) {
-            remarks.push(format!("{} has the run of {due}.", lease.holder));
+            remarks.push(format!("{} is working on the run of {due}.", lease.holder));
         }
         if let Some(Published { schedule, time_zone, next_due }) = &self.published {
-            let next =
-                if next_due.is_empty() { String::new() } else { format!(", and the next due time is {next_due}") };
+            let next = if next_due.is_empty() {
+                String::new()
+            } else {
+                format!(", and the next scheduled time is {next_due}")
+            };
             remarks.push(format!("Its schedule is '{schedule}' in {time_zone}{next}."));
         }
         let named = Schedule::of(lease).and_then(|schedule| schedule.next_due).filter(|_| self.published.is_none());
@@ -126,7 +129,7 @@ impl Runs {
             remarks.push(if has_begun {
                 format!("The run of {due} is not completed.")
             } else {
-                format!("Its next due time is {due}.")
+                format!("Its next scheduled time is {due}.")
             });
         }
         remarks.extend(jobs::remarks(lease));
@@ -136,7 +139,7 @@ impl Runs {
                 .push(format!("{place} is overdue for a missed run, until a run succeeds or until `{acknowledge}`."));
         } else if self.overdue {
             let why = if lease.state() == State::Held {
-                "the present hold has kept a run waiting"
+                "the current holder has kept a run waiting"
             } else {
                 "a run has had no holder"
             };

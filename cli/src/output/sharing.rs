@@ -90,7 +90,7 @@ pub(crate) fn remarks(lease: &v1::Lease, total: Option<Total>) -> Vec<String> {
     }
     match duration(lease.yield_in.as_ref()) {
         Some(left) if left.is_zero() => {
-            remarks.push(format!("The holder of {place} is asked to yield, and cannot renew any more."));
+            remarks.push(format!("The holder of {place} is asked to yield, and can no longer renew."));
         }
         Some(left) => {
             remarks.push(format!("The holder of {place} is asked to yield, and can renew for {}.", short(left)))

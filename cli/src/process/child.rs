@@ -48,7 +48,7 @@ pub(crate) fn shim(mut words: impl Iterator<Item = OsString>) -> ExitCode {
     // This setting survives exec, except for set-user-id programs.
     let bound = set_parent_process_death_signal(Some(Signal::KILL));
     if let Err(error) = bound {
-        Failed::Refused(format!("not run: the command cannot be made to end with tenure exec: {error}")).report();
+        Failed::Refused(format!("not run: cannot ensure that the command exits with tenure exec: {error}")).report();
     }
     if bound.is_err() || parent.is_none() || getppid() != parent {
         return ExitCode::from(exec_code::NOT_RUN);

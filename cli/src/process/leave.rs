@@ -30,13 +30,13 @@ pub(crate) async fn give_up(
             biased;
             result = &mut giving_up => {
                 if let Err(error) = result {
-                    note(&format!("the place in the queue of {place} could not be given up ({error}); {otherwise}"));
+                    note(&format!("could not leave the queue of {place} ({error}); {otherwise}"));
                 }
                 return;
             }
             signal = signals.next() => match signal {
                 signal if ENDING.contains(&signal) => {
-                    note(&format!("left without giving up the place in the queue of {place}; {otherwise}"));
+                    note(&format!("exited without leaving the queue of {place}; {otherwise}"));
                     return;
                 }
                 Signal::TSTP => suspend_ourselves(),
@@ -44,7 +44,7 @@ pub(crate) async fn give_up(
             },
             () = sleep(NOTICE_DELAY), if !noted => {
                 noted = true;
-                note(&format!("giving up the place in the queue of {place}; press Ctrl-C again to leave at once"));
+                note(&format!("leaving the queue of {place}; press Ctrl-C again to exit immediately"));
             }
         }
     }

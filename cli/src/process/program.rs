@@ -36,7 +36,7 @@ pub(crate) fn obstacle(program: &OsStr) -> Option<Obstacle> {
         Some(name) if name.ends_with('\r') => (
             exec_code::NOT_FOUND,
             format!("the first line of {shown} ends in a carriage return"),
-            "save the script with the line ends of Unix (LF, not CRLF)",
+            "save the script with Unix line endings (LF, not CRLF)",
         ),
         Some(name) => (
             exec_code::NOT_FOUND,
@@ -49,7 +49,7 @@ pub(crate) fn obstacle(program: &OsStr) -> Option<Obstacle> {
         None if needs_shell(program) => (
             exec_code::NOT_FOUND,
             format!("{shown}: no such command"),
-            "CMD is started without a shell: write a line of shell as `sh -c 'cd DIR && COMMAND'`",
+            "CMD is started without a shell: for shell syntax, use `sh -c 'cd DIR && COMMAND'`",
         ),
         None => (exec_code::NOT_FOUND, format!("{shown}: no such command"), "change CMD, or PATH"),
     };

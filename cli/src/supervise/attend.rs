@@ -206,7 +206,7 @@ impl<'a> Attendant<'a> {
                 }
                 Action::Forward(signal) => {
                     if !self.child.signal(signal) {
-                        let heading = format!("signal {} was not passed on to the command:", signal.as_raw());
+                        let heading = format!("signal {} was not forwarded to the command:", signal.as_raw());
                         self.notes.name(&heading, &self.child.processes());
                     }
                 }
@@ -233,7 +233,8 @@ impl<'a> Attendant<'a> {
                 Ok(None) => {}
                 Ok(Some(status)) => self.policy.on_exit(clock::readings(), status),
                 Err(error) => {
-                    self.notes.say(format!("cannot learn whether the command runs ({error}), so it is killed"));
+                    self.notes
+                        .say(format!("cannot determine whether the command is running ({error}), so it is killed"));
                     self.policy.on_wait_error(clock::readings());
                 }
             }
@@ -263,11 +264,11 @@ impl<'a> Attendant<'a> {
         }
         if !waits && !self.rules.quiet {
             let heading = format!(
-                "the command has left processes, which go on without {place}; --wait-for-all holds it for them:"
+                "the command has left processes, which keep running without {place}; --wait-for-all holds it for them:"
             );
             self.notes.name(&heading, &left);
         } else if waits && !(self.rules.quiet && self.rules.wait_for_all) {
-            self.notes.name(&format!("the command has left processes; {place} is held until they have ended:"), &left);
+            self.notes.name(&format!("the command has left processes; {place} is held until they exit:"), &left);
         }
         !waits
     }
@@ -276,8 +277,10 @@ impl<'a> Attendant<'a> {
     fn look_for_survivors(&mut self) {
         let place = self.place;
         if let Some(running) = self.child.take_unstoppable() {
-            self.notes
-                .name(&format!("not stopped, because a part of the command would run on without {place}:"), &running);
+            self.notes.name(
+                &format!("not suspended, because part of the command would keep running without {place}:"),
+                &running,
+            );
         }
         if !self.policy.is_stopping() {
             return;
@@ -287,16 +290,16 @@ impl<'a> Attendant<'a> {
         if must_name && self.child.may_run(&left) {
             self.policy.on_survivors_named();
             let lease = match self.policy.lease() {
-                LeaseState::Held | LeaseState::Yielding { .. } => "is held until that has ended".to_owned(),
+                LeaseState::Held | LeaseState::Yielding { .. } => "is held until it exits".to_owned(),
                 LeaseState::Lost(Loss { reason, is_final: true, .. }) => {
-                    format!("is lost ({reason}), so somebody else may be running, too")
+                    format!("is lost ({reason}), so another holder may be running too")
                 }
                 LeaseState::Lost(Loss { reason, .. }) => {
                     format!("may be lost ({reason}), and is renewed if that is still possible")
                 }
             };
             self.notes
-                .name(&format!("a part of the command cannot be stopped and still runs; {place} {lease}:"), &left);
+                .name(&format!("part of the command cannot be stopped and is still running; {place} {lease}:"), &left);
         }
     }
 

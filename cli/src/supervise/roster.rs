@@ -49,7 +49,8 @@ impl Roster {
     pub(crate) fn new(notes: &mut Notes) -> Self {
         let file = memfd_create("tenure-roster", MemfdFlags::CLOEXEC).inspect_err(|error| {
             notes.say(format!(
-                "the watchdog cannot be told of commands ({error}): they may go on if this process is stopped or killed"
+                "cannot register commands with the watchdog ({error}): they may keep running if this process is \
+                 stopped or killed"
             ));
         });
         Self(file.ok().map(|file| Arc::new(file.into())))
@@ -71,7 +72,7 @@ impl Roster {
         let entry = Entry { roster: self.clone(), number, record };
         if let Err(error) = entry.write() {
             notes.say(format!(
-                "the watchdog cannot be told of a command ({error}): it goes on if this process is stopped"
+                "cannot register a command with the watchdog ({error}): it keeps running if this process is stopped"
             ));
         }
         entry

@@ -51,8 +51,7 @@ impl Rules {
     pub(crate) fn check(self) -> Result<(), Failed> {
         if self.stop_before > self.duration.saturating_mul(9) / 10 {
             return Err(Failed::Usage(
-                "--stop-before leaves no time of --duration for the command: make it shorter, or --duration longer"
-                    .into(),
+                "--stop-before leaves the command no time within --duration: shorten it, or increase --duration".into(),
             ));
         }
         Ok(())

@@ -83,14 +83,15 @@ impl Watchdog {
         }
         self.started += 1;
         let started = if self.started > MAX_WATCHDOGS {
-            Err(io::Error::other("it ends again and again"))
+            Err(io::Error::other("it keeps exiting"))
         } else {
             self.start(groups, foreign)
         };
         if let Err(error) = &started {
             self.started = MAX_WATCHDOGS + 1;
             notes.say(format!(
-                "cannot keep a watchdog process ({error}): if this process is stopped or killed, its work may go on"
+                "cannot keep a watchdog process ({error}): if this process is stopped or killed, its work may keep \
+                 running"
             ));
         }
         started.ok()
@@ -158,8 +159,8 @@ impl Watched {
                 killing = Some(self.begin_killing(killing, &new, later.is_empty().then_some(&all), places));
                 // Programs written for 0.1.5 match the words "its guard kills the work".
                 notes.say(format!(
-                    "tenure {command} is stopped or hangs, and {place} runs out, so its guard kills the work (this \
-                     is the exec watchdog, not `tenure guard`)"
+                    "tenure {command} is stopped or hangs, and {place} is about to expire, so its guard kills the work \
+                     (this is the exec watchdog, not `tenure guard`)"
                 ));
             }
             let looks = killing.as_mut().and_then(|killing| {
@@ -251,8 +252,8 @@ impl Killing {
         }
         if waited >= NOTICE_DELAY {
             let is_lost = self.keeper.as_ref().is_some_and(JoinHandle::is_finished);
-            let lease = if is_lost { "is lost" } else { "is renewed until that has ended" };
-            notes.name(&format!("{cause}, and a part of its command still runs; {place} {lease}:"), &left);
+            let lease = if is_lost { "is lost" } else { "is renewed until it exits" };
+            notes.name(&format!("{cause}, and part of its command is still running; {place} {lease}:"), &left);
         }
         Some(poll_interval(waited))
     }

@@ -44,7 +44,7 @@ def check_names_each_missing_step(lab: Lab) -> None:
     lab.guide.follow(PREPARE)
     lab.tenure.restart()
     lab.connect("tenure-3", ca=str(PKI / "ca.crt"))
-    expect_advice(lab, "leases", "give --ca the authority")
+    expect_advice(lab, "leases", "set --ca to the CA")
     lab.connect("tenure-2")
     expect_advice(lab, "nodes", "--print policy")
     assert run("tenure", "kubernetes", "disconnect").count(" deleted") == 2

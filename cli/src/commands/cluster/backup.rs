@@ -27,7 +27,7 @@ const SYNC_BYTES: usize = 4 << 20;
 pub(super) async fn backup(client: &Client, printer: Printer, path: &Path, stale: bool) -> Result<(), Failed> {
     let shown = path.display().to_string();
     if shown == "-" || path.symlink_metadata().is_ok_and(|found| !found.is_file()) {
-        return Err(Failed::Usage(format!("{shown} is not a regular file: name a file for the backup")));
+        return Err(Failed::Usage(format!("{shown} is not a regular file: specify a file for the backup")));
     }
     let mut signals = Signals::listen(&[Signal::INT, Signal::TERM, Signal::HUP])?;
     let written = tokio::select! {
@@ -37,7 +37,7 @@ pub(super) async fn backup(client: &Client, printer: Printer, path: &Path, stale
     let (BackupSummary { header, leases, held }, bytes) = written.map_err(|failed| match failed {
         Failed::Output(error) => Failed::Usage(format!("cannot write {shown}: {error}")),
         Failed::Client(ref error @ Error::NotApplied(_)) if !stale && !hint::has_no_majority(error) => {
-            failed.hint("Without a majority, --stale takes what one replica has.")
+            failed.hint("Without a quorum, use --stale to back up one replica's local state.")
         }
         other => other,
     })?;

@@ -140,7 +140,7 @@ pub(crate) async fn run(client: &Client, printer: Printer, command: Cluster) -> 
             if printer.is_document() {
                 return printer.document(&Transferred { raft_leader_id: answer.raft_leader_id });
             }
-            printer.line(&format!("node {} is the raft leader", answer.raft_leader_id))
+            printer.line(&format!("node {} is the Raft leader", answer.raft_leader_id))
         }
         Cluster::AddMember { node, peer_address, learner_only } => {
             add(client, printer, AddMemberRequest { node_id: node, peer_address, learner_only }).await
@@ -321,7 +321,7 @@ async fn add(client: &Client, printer: Printer, request: AddMemberRequest) -> Re
         "is a member already"
     } else {
         note(&if before.is_some() {
-            format!("node {node} is a member: going on from there")
+            format!("node {node} is already a member: resuming")
         } else {
             format!("adding node {node} at {at} as a learner")
         });

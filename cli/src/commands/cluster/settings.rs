@@ -45,8 +45,8 @@ pub(super) async fn limits(
     waiters: Option<u32>,
 ) -> Result<(), Failed> {
     let before = client.raw().best_cluster_status(StatusRequest::default()).await?.limits;
-    let before =
-        before.ok_or_else(|| Failed::Refused("the answering replica is too old for this: upgrade it".into()))?;
+    let before = before
+        .ok_or_else(|| Failed::Refused("the replica that responded is too old for this command: upgrade it".into()))?;
     if leases.is_some() || waiters.is_some() {
         let request = SetLimitsRequest {
             leases_per_namespace: leases.unwrap_or(0),

@@ -151,11 +151,11 @@ fn run_on(file: &Path, printer: Printer, command: &ContextArgs, global: &Global)
         ContextArgs::List => return list(printer, &all),
         ContextArgs::Add { name, replace } => {
             if all.contexts.contains_key(name) && !replace {
-                return Err(Failed::Usage(format!("there is a context {name:?} already")).hint("--replace replaces it"));
+                return Err(Failed::Usage(format!("context {name:?} already exists")).hint("--replace replaces it"));
             }
             let context = Context::new(global)?;
             for problem in context.problems() {
-                note(&format!("warning: {problem}; commands with this context fail until that is mended"));
+                note(&format!("warning: {problem}; commands that use this context will fail until you fix this"));
             }
             if all.contexts.is_empty() {
                 all.current = Some(name.clone());

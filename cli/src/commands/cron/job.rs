@@ -37,7 +37,7 @@ pub(super) const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// The largest difference between clocks that the cluster accepts.
 pub(super) const MAX_SKEW: SignedDuration = SignedDuration::from_secs(60);
 
-pub(super) const CLOCK_AHEAD: &str = "warning: the clock of this machine is more than 60s ahead of that of the cluster";
+pub(super) const CLOCK_AHEAD: &str = "warning: the clock of this machine is more than 60s ahead of the cluster's clock";
 
 pub(super) struct Job {
     pub(super) client: Client,
@@ -157,7 +157,7 @@ impl Job {
         let has_jumped = due < started && started.duration_since(planned) > MAX_SKEW;
         self.planned.set(if has_jumped { started } else { started.min(planned) });
         if has_jumped {
-            self.warn("the clock was set forward; what was due before this process started counts as missed");
+            self.warn("the clock was set forward; runs scheduled before this process started count as missed");
         }
         has_jumped
     }
@@ -210,17 +210,19 @@ impl Job {
         if let Ok(Published { schedule, time_zone, .. }) = serde_json::from_slice(holder_data)
             && (schedule != self.timetable().text() || time_zone != self.timetable().zone_name())
         {
-            self.warn(&format!("warning: the last run had another schedule, '{schedule}' in {time_zone}"));
+            self.warn(&format!("warning: the last run had a different schedule, '{schedule}' in {time_zone}"));
         }
     }
 
     /// Says at the start that runs are made up, or that the clock is behind.
     pub(super) fn introduce(&self, next: Option<Timestamp>, done_until: Option<Timestamp>) {
         if let Some(missed) = next.filter(|due| *due <= self.started() && self.args.catch_up != CatchUp::None) {
-            self.say(&format!("catching up; the run of {missed} is not made yet"));
+            self.say(&format!("catching up; the run of {missed} is still pending"));
         }
         if let Some(done) = done_until.filter(|done| done.duration_since(clock::now()) > MAX_SKEW) {
-            self.warn(&format!("warning: the clock of this machine seems to be behind, since {done} is done already"));
+            self.warn(&format!(
+                "warning: this machine's clock seems to be behind, because the run of {done} is done already"
+            ));
         }
     }
 
@@ -238,7 +240,7 @@ impl Job {
     pub(super) fn instead_of_late(&self, due: Timestamp) -> Option<Timestamp> {
         let limit = self.args.start_within.filter(|_| self.is_late(due))?;
         let next = self.after(minus(self.now(), limit).max(due));
-        self.warn(&format!("the runs from {due} until before {next} cannot begin within {}", short(limit)));
+        self.warn(&format!("the runs from {due} until before {next} cannot start within {}", short(limit)));
         Some(next)
     }
 
@@ -270,7 +272,7 @@ impl Job {
             || (error.reason() == Some("SHARDS_MISMATCH") && !self.has_started.get())
             || failure.cause == Some(Cause::ReplicaTooOld);
         if failure.violations.iter().any(|(field, _)| field == "due_time") {
-            self.warn(&format!("{CLOCK_AHEAD}, which refuses the run for now; trying again"));
+            self.warn(&format!("{CLOCK_AHEAD}, so the cluster rejects the run for now; retrying"));
         } else if is_lasting && !may_pass(&error) {
             return Err(error);
         } else {

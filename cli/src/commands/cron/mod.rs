@@ -172,8 +172,8 @@ fn read_schedule(args: &CronArgs) -> Result<Timetable, Failed> {
     }
     if args.drain.is_some() && args.time_to_finish().is_none() && !args.hold.quiet {
         note(
-            "warning: --kill-after counts from the signal and is not longer than --drain, so TERM is passed on at \
-             once; add --drain-first to let the run finish first",
+            "warning: --kill-after is measured from the signal and is not longer than --drain, so SIGTERM is forwarded \
+             immediately; add --drain-first to let the run finish first",
         );
     }
     Ok(timetable)
@@ -185,7 +185,7 @@ pub(crate) fn backlog(job: &v1::Job, now: Timestamp) -> Result<Option<v1::LeftOu
     let next = job.next.and_then(|next| timestamp(next.due_time.as_ref()));
     let after = next.max(timestamp(job.settled_until.as_ref())).unwrap_or(now);
     if timetable.schedules().is_empty() || after < timetable.forgotten_until() {
-        return Err("the record does not have the schedule".into());
+        return Err("the job's stored state does not include the schedule".into());
     }
     let has_begun = job.attempts.is_some_and(|attempts| attempts.holds > 0);
     let first = next.filter(|_| !has_begun).or_else(|| timetable.after(after));

@@ -120,7 +120,7 @@ impl Record {
             job.cluster_time.set(Some((time, clock::readings())));
         }
         if job.is_ahead() {
-            job.warn(&format!("{CLOCK_AHEAD}, so this runner goes by that of the cluster"));
+            job.warn(&format!("{CLOCK_AHEAD}, so this runner uses the cluster's clock"));
         }
         Ok(answer)
     }
@@ -247,7 +247,7 @@ impl Record {
         loop {
             sleep(ATTEND_INTERVAL).await;
             while let Err(error) = self.send(self.request(Action::Attend)).await {
-                self.job.warn(&format!("the cluster has not heard of this runner: {error}"));
+                self.job.warn(&format!("cannot register this runner with the cluster: {error}"));
                 sleep(if may_pass(&error) { POLL_INTERVAL } else { ATTEND_INTERVAL }).await;
             }
             // No event tells that the runners of another schedule have died.

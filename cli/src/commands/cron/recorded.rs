@@ -38,7 +38,8 @@ impl Recorded {
             if seen.job().is_none() {
                 if !has_told {
                     job.warn(
-                        "warning: the job was deleted, and is registered anew; to end a job, stop its runners first",
+                        "warning: the job was deleted and is being registered again; to remove a job, stop its runners \
+                         first",
                     );
                 }
                 self.register().await?;
@@ -46,8 +47,8 @@ impl Recorded {
             }
             if let Some(why) = &seen.unreadable {
                 job.warn(&format!(
-                    "warning: the job has got a schedule that this runner cannot read, so it makes no run: {why}; update \
-                     tenure and the tzdata of this machine"
+                    "warning: this runner cannot read the job's schedule, so it starts no runs: {why}; update tenure \
+                     and tzdata on this machine"
                 ));
             }
             match self.step(&seen) {
@@ -58,12 +59,12 @@ impl Recorded {
                     }
                 }
                 Step::GiveUpRequest(request) => {
-                    job.warn(&format!("{} is given up, as it has no attempt left", Run::Requested));
+                    job.warn(&format!("{} is given up because it has no attempts left", Run::Requested));
                     record.give_up_request(&seen, request).await?;
                 }
                 // Runners come without an event, so only a new read shows that none has.
                 Step::Restore if self.step(&*record.refresh().await?) == Step::Restore => {
-                    job.warn("no runner is left that has asked for the present schedule, so this one writes its own");
+                    job.warn("no remaining runner uses the current schedule, so this runner replaces it with its own");
                     self.register().await?;
                 }
                 Step::Restore => {}

@@ -226,7 +226,7 @@ impl Runner {
             leases.set_stop_cause(&StopCause::Shutdown);
         }
         if self.is_ending || leases.loss().is_some() {
-            self.cut_short(run, leases, "it ended before its command was started");
+            self.cut_short(run, leases, "ownership ended before its command started");
             return Ok(at_most_once);
         }
         let Some(result) = self.execute(run, date, leases).await? else { return Ok(at_most_once) };
@@ -268,11 +268,13 @@ impl Runner {
     async fn execute(&mut self, run: Run, date: Timestamp, leases: &Leases) -> Result<Option<HoldResult>, Failed> {
         let job = Rc::clone(&self.job);
         if let Some(own) = run.due().and_then(|due| job.timetable().shifted(due)) {
-            job.warn(&format!("warning: the tzdata of this machine has {run} at {own}; the record of the job decides"));
+            job.warn(&format!(
+                "warning: this machine's tzdata puts {run} at {own}; using the time stored with the job"
+            ));
         }
         let mut environment = leases.environment();
         environment.push(("TENURE_DUE_TIME", Some(to_the_second(date))));
-        job.say(&format!("{run} begins"));
+        job.say(&format!("{run} is starting"));
         let child = match Child::spawn(&job.args.command, &environment, self.inherited) {
             Ok(child) => child,
             Err(error) => {
@@ -322,7 +324,7 @@ impl Runner {
             "was cancelled"
         } else if args.at_most_once {
             leases.set_result(&HoldResult::failure(exec_code::LOST.into(), "interrupted"));
-            "is not made up"
+            "will not be retried"
         } else {
             if self.source.has_passed(run) {
                 leases.set_result(&HoldResult::failure(exec_code::LOST.into(), "replaced by a later run"));

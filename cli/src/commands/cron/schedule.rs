@@ -57,12 +57,14 @@ impl Schedule {
         let prefix = prefix.map(|name| name.trim_matches(['"', '\'']));
         words.drain(..usize::from(prefix.is_some()));
         if let Some((prefix, flag)) = prefix.zip(zone).filter(|(prefix, flag)| !prefix.eq_ignore_ascii_case(flag)) {
-            return Err(format!("the schedule has the time zone {prefix:?}, and --time-zone is {flag:?}: name one"));
+            return Err(format!(
+                "the schedule has the time zone {prefix:?}, but --time-zone is {flag:?}: specify only one"
+            ));
         }
         let zone = prefix.or(zone).map_or(Ok(TimeZone::UTC), time_zone)?;
         let schedule = Self { text: words.join(" "), zone, rule: rule(&words)? };
         if schedule.after(Timestamp::UNIX_EPOCH).is_none() {
-            let fields = "no date fits its day of month, its month and its day of week";
+            let fields = "no date matches its day of month, month and day of week";
             return Err(format!("the schedule {:?} never fires: {fields}", schedule.text));
         }
         Ok(schedule)
@@ -139,11 +141,13 @@ fn rule(words: &[&str]) -> Result<Rule, String> {
     let cron = match words {
         [first, period @ ..] if first.eq_ignore_ascii_case("@every") => return every(&period.join(" ")),
         [first, ..] if first.eq_ignore_ascii_case("@reboot") => {
-            return Err("@reboot is no time on which machines can agree: start `tenure exec` at boot instead".into());
+            return Err("@reboot is not supported, because machines boot at different times: start `tenure exec` at \
+                        boot instead"
+                .into());
         }
         [first, ..] if first.starts_with('@') => {
             let known = parse(words, false).ok().filter(|_| words.len() == 1);
-            known.ok_or_else(|| format!("the schedule {:?} is none of {NICKNAMES}", words.join(" ")))?
+            known.ok_or_else(|| format!("the schedule {:?} is not one of {NICKNAMES}", words.join(" ")))?
         }
         [.., day, _, weekday] if matches!(words.len(), 5 | 6) => {
             let fields = read_each(words)?;
@@ -159,7 +163,7 @@ fn rule(words: &[&str]) -> Result<Rule, String> {
                  with the second first, but has {}{}",
                 words.join(" "),
                 words.len(),
-                if words.len() == 7 { ": leave the year out" } else { "" }
+                if words.len() == 7 { ": omit the year" } else { "" }
             ));
         }
     };
@@ -168,24 +172,24 @@ fn rule(words: &[&str]) -> Result<Rule, String> {
 }
 
 fn every(text: &str) -> Result<Rule, String> {
-    let period = parse_duration(text).map_err(|why| format!("the period of @every is wrong: {why}"))?;
+    let period = parse_duration(text).map_err(|why| format!("the @every interval is invalid: {why}"))?;
     let seconds = i64::try_from(period.as_secs()).ok().filter(|seconds| (1..=MAX_PERIOD).contains(seconds));
     let whole = seconds.filter(|_| period.subsec_nanos() == 0);
-    whole.map(Rule::Every).ok_or_else(|| "the period of @every must be whole seconds, from 1s to 366d".to_owned())
+    whole.map(Rule::Every).ok_or_else(|| "the @every interval must be whole seconds, from 1s to 366d".to_owned())
 }
 
 fn parse(words: &[&str], needs_both_days: bool) -> Result<Cron, String> {
     let parser = CronParser::builder().year(Year::Disallowed).sloppy_ranges(true).dom_and_dow(needs_both_days).build();
     parser.parse(&words.join(" ")).map_err(|error| match error {
         CronError::ComponentError(why) | CronError::InvalidPattern(why) => why.trim_end_matches('.').to_owned(),
-        _ => "A name or a character is not known".to_owned(),
+        _ => "It contains an unknown name or character".to_owned(),
     })
 }
 
 /// Parses each field among stars, because the errors of croner do not name their field. Returns the fields as croner
 /// reads them.
 fn read_each(words: &[&str]) -> Result<Vec<String>, String> {
-    let six = if words.len() == 6 { ". Six fields begin with the second" } else { "" };
+    let six = if words.len() == 6 { ". With six fields, the first is seconds" } else { "" };
     let read = |(at, word): (usize, &&str)| {
         let check = |word: &str| {
             let mut alone = ["*"; FIELDS.len()];
@@ -194,7 +198,7 @@ fn read_each(words: &[&str]) -> Result<Vec<String>, String> {
         };
         let field @ Field { name, values, .. } = &FIELDS[at];
         let read = check(word).or_else(|_| check(&field.respell(word)));
-        read.map_err(|why| format!("the {name} field {word:?} is wrong: {why}. It takes {values}{six}"))
+        read.map_err(|why| format!("the {name} field {word:?} is invalid: {why}. It accepts {values}{six}"))
     };
     (FIELDS.len() - words.len()..).zip(words).map(read).collect()
 }
@@ -304,15 +308,15 @@ mod tests {
             ("0 0 * * 8", "the day of week field"),
             ("0 0 * * 1–5", "the day of week field"),
             ("60 0 0 * * *", "the second field"),
-            ("0 0 * * * root", "Six fields begin with the second"),
-            ("0 0 30 2 *", "never fires: no date fits its day of month"),
+            ("0 0 * * * root", "With six fields, the first is seconds"),
+            ("0 0 30 2 *", "never fires: no date matches its day of month"),
             ("0 0 * *", "but has 4"),
             ("0 0 0 * * * 2027", "but has 7"),
             ("", "but has 0"),
-            ("@reboot", "@reboot is no time"),
-            ("@often", "none of @yearly"),
-            ("@daily 0 * * *", "none of @yearly"),
-            ("@every", "the period of @every"),
+            ("@reboot", "@reboot is not supported"),
+            ("@often", "not one of @yearly"),
+            ("@daily 0 * * *", "not one of @yearly"),
+            ("@every", "the @every interval"),
             ("@every 0s", "whole seconds"),
             ("@every 1.5s", "whole seconds"),
             ("TZ=Berlin @daily", "the time zone \"Berlin\""),
@@ -322,7 +326,7 @@ mod tests {
             let error = Schedule::parse(text, None).unwrap_err();
             assert!(error.contains(named), "{text}: {error}");
         }
-        assert!(Schedule::parse("TZ=UTC @daily", Some("Asia/Tokyo")).unwrap_err().contains("name one"));
+        assert!(Schedule::parse("TZ=UTC @daily", Some("Asia/Tokyo")).unwrap_err().contains("specify only one"));
     }
 
     /// temporalio/temporal#8205, robfig/cron#541 and spring-projects/spring-framework#36859.

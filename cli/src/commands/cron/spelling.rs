@@ -68,9 +68,12 @@ impl Field {
         let (Self { name, values, unit, .. }, step) = (self, step.parse::<usize>().ok()?);
         let is_uneven = range == "*" && matches!(*unit, "s" | "m" | "h") && self.count.checked_rem(step)? != 0;
         let instead =
-            if unit.is_empty() { "name the months".to_owned() } else { format!("write '@every {step}{unit}'") };
+            if unit.is_empty() { "list the months".to_owned() } else { format!("write '@every {step}{unit}'") };
         (step > self.count || is_uneven).then(|| {
-            format!("{item:?} does not keep runs {step} apart, since it begins anew with the {name} field ({values}): {instead}")
+            format!(
+                "{item:?} does not keep runs {step} apart, because the step restarts with the range of the {name} \
+                 field ({values}): {instead}"
+            )
         })
     }
 }

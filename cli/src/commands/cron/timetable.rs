@@ -33,10 +33,10 @@ impl Timetable {
     pub(super) fn parse(texts: &[String], zone: Option<&str>) -> Result<Self, String> {
         let schedules = parse_all(texts, zone)?;
         if texts.len() > MAX_SCHEDULES || texts.concat().len() > MAX_LENGTH {
-            return Err(format!("a job has at most {MAX_SCHEDULES} schedules, with {MAX_LENGTH} bytes over all"));
+            return Err(format!("a job can have at most {MAX_SCHEDULES} schedules, with {MAX_LENGTH} bytes in total"));
         }
         if schedules.windows(2).any(|pair| pair[0].zone_name() != pair[1].zone_name()) {
-            return Err("the schedules of a job must have one time zone: name it with --time-zone".into());
+            return Err("the schedules of a job must have one time zone: set it with --time-zone".into());
         }
         Ok(Self(vec![Period { since: Timestamp::MIN, schedules, paused: false }]))
     }

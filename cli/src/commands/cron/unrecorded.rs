@@ -107,8 +107,9 @@ impl Unrecorded {
             self.busy_since.set(None);
             if self.job.args.overlap == Overlap::Skip && next <= now {
                 let later = self.job.after(now);
-                self.job
-                    .say(&format!("the runs from {next} until before {later} are skipped, as an earlier one went on"));
+                self.job.say(&format!(
+                    "the runs from {next} until before {later} are skipped, because an earlier run was still active"
+                ));
                 return later;
             }
         }
@@ -155,7 +156,10 @@ impl Unrecorded {
         let held = from_system(lease.due_time).filter(|held| *held < due)?;
         match self.job.args.overlap {
             Overlap::Skip if due > self.job.started() => {
-                self.job.say(&format!("the run of {due} is skipped, as {} still has that of {held}", lease.holder));
+                self.job.say(&format!(
+                    "the run of {due} is skipped, because {} is still working on the run of {held}",
+                    lease.holder
+                ));
                 Some(Turn::Over)
             }
             // The holder may have more runs to make before this one, which would end them.

@@ -26,7 +26,7 @@ pub(super) fn parse(text: &str) -> Result<IpNet, String> {
     let ip = address.addr();
     let is_edge = ip.is_ipv4() && address.prefix_len() < 31 && [address.network(), address.broadcast()].contains(&ip);
     if ip.is_unspecified() || ip.is_multicast() || is_edge || address.prefix_len() == 0 {
-        return Err("this stands for many hosts; write the address of one, such as 10.0.0.100/24".into());
+        return Err("this is not the address of a single host; use one such as 10.0.0.100/24".into());
     }
     Ok(address)
 }
@@ -64,12 +64,13 @@ impl Addresses {
         let (device, begun) = (Device::open(name, all, keeps_prefix).map_err(failed)?, clock::readings());
         for address in all.iter().map(IpNet::addr) {
             if device.host_has(address).map_err(failed)? {
-                note(&format!("this host has {address}; waiting up to {} for it to run out", short(duration)));
+                note(&format!("this host has {address}; waiting up to {} for it to expire", short(duration)));
             }
             while device.host_has(address).map_err(failed)? {
                 if clock::since(begun) > duration {
-                    return Err(Failed::Usage(format!("something else keeps {address} on this host"))
-                        .hint("choose a free --address, or stop what has set this one and remove it"));
+                    return Err(Failed::Usage(format!("something else keeps {address} on this host")).hint(
+                        "choose a free --address, or stop the program that assigned this address and remove it",
+                    ));
                 }
                 sleep(POLL_INTERVAL).await;
             }
@@ -109,7 +110,7 @@ impl Addresses {
         }
         for address in &self.all {
             if deleted.contains(address) {
-                note(&format!("warning: something has deleted {} from {}; it is set again", address.addr(), self.name));
+                note(&format!("warning: something deleted {} from {}; adding it again", address.addr(), self.name));
             }
             if let Err(error) = self.device.route(*address)
                 && is_renewed

@@ -88,9 +88,13 @@ impl Fitness {
         }
         self.0.send_replace(verdicts);
         match verdict {
-            Verdict::Unfit => note(&format!("this process may not lead for now: {reason}")),
-            Verdict::Tolerated => note(&format!("a leader goes on for now, as --check-failures allows: {reason}")),
-            _ if before != Verdict::Unknown && verdicts.worst() == Verdict::Fit => note("this process may lead again"),
+            Verdict::Unfit => note(&format!("this process is not eligible to lead for now: {reason}")),
+            Verdict::Tolerated => {
+                note(&format!("a leader keeps leading for now, as --check-failures allows: {reason}"))
+            }
+            _ if before != Verdict::Unknown && verdicts.worst() == Verdict::Fit => {
+                note("this process is eligible to lead again")
+            }
             _ => {}
         }
     }

@@ -78,7 +78,10 @@ pub(super) async fn serve(listener: TcpListener, known: watch::Receiver<Known>, 
 fn warn_of_health_check() {
     static WARNING: Once = Once::new();
     WARNING.call_once(|| {
-        note("warning: a health check asks /, which is 200 on every candidate; ask /leader, or add --listen-strict");
+        note(
+            "warning: a health check requested /, which returns 200 on every candidate; use /leader, or add \
+             --listen-strict",
+        );
     });
 }
 

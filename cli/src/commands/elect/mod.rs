@@ -179,7 +179,7 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
             leadership.lease().set_stop_cause(cause);
             // This hands the lease to the next candidate.
             leadership.resign().await?;
-            note(&format!("{place} is resigned"));
+            note(&format!("resigned from {place}"));
         }
         Ok::<_, Failed>(())
     }
@@ -199,7 +199,7 @@ async fn end_of(leadership: Option<&Leadership>, fitness: &Fitness) -> (String, 
         () = leadership.yield_requested() => LostReason::Yielded,
         () = fitness.must_step_down() => {
             leadership.lease().set_stop_cause(StopCause::Unhealthy);
-            return ("it steps down until it may lead again".to_owned(), true);
+            return ("it steps down until it is eligible to lead again".to_owned(), true);
         }
     };
     let lasts = matches!(reason, LostReason::Yielded | LostReason::Ended { reason: EndReason::Preempted });
@@ -217,7 +217,7 @@ async fn campaign(
     if let Some(leadership) = yielded
         && let Err(error) = leadership.resign().await
     {
-        note(&format!("the lease could not be released, and runs out by itself: {error}"));
+        note(&format!("the lease could not be released, and will expire: {error}"));
     }
     if observe {
         return std::future::pending().await;

@@ -211,7 +211,7 @@ async fn conflict(client: &Client, place: &str, holder: &str, args: &ExecArgs, l
 }
 
 async fn leave(place: &str, args: &ExecArgs, asking: LeaseSetAttempt, signal: Signal, signals: &mut Signals) -> Failed {
-    let left = format!("whatever it got runs out within {}", short(args.duration));
+    let left = format!("any lease that it was granted runs out within {}", short(args.duration));
     leave::give_up(place, &left, asking.give_up(), signals).await;
     Failed::Reported(signalled(signal))
 }
@@ -219,7 +219,7 @@ async fn leave(place: &str, args: &ExecArgs, asking: LeaseSetAttempt, signal: Si
 /// Releases leases whose command was not started.
 async fn give_back(leases: &Leases, place: &str) {
     if let Err(error) = leases.release().await {
-        note(&format!("{place} could not be released, and runs out by itself: {error}"));
+        note(&format!("{place} could not be released, and will expire: {error}"));
     }
 }
 
@@ -231,7 +231,7 @@ async fn release_rest(leases: &Leases) {
         None => leases.release_rest().await.is_ok(),
     };
     if !is_released {
-        note("no replica has confirmed the release; what is still held runs out by itself");
+        note("no replica confirmed the release; any lease that is still held will expire");
     }
 }
 
@@ -275,7 +275,7 @@ async fn let_go(
         match client.raw().renew(leases.tokens().into_iter().map(item).collect()).await {
             Ok(answer) => return after_last_renewal(&leases, answer).await,
             Err(error) => note(&format!(
-                "this process stays and renews for another {}, as one long renewal failed: {error}",
+                "this process keeps renewing for another {}, because a single long renewal failed: {error}",
                 short(hold)
             )),
         }
@@ -312,7 +312,7 @@ async fn after_last_renewal(leases: &Leases, answer: v1::RenewResponse) -> Resul
             Some(Renewal::Lost(v1::Lost { holder, .. })) if !holder.is_empty() => {
                 held = Err(Failed::Refused(format!("{holder} holds it now")));
             }
-            Some(Renewal::Lost(_)) | None => held = Err(Failed::Refused("it had ended".into())),
+            Some(Renewal::Lost(_)) | None => held = Err(Failed::Refused("it was no longer held".into())),
         }
     }
     held

@@ -45,10 +45,10 @@ pub(crate) fn print(printer: Printer, namespace: &str, command: &Fence) -> Resul
     let is_name = |text: &str| text.starts_with("x--") || tenure_client::safe_name(text) == text;
     if !is_name(namespace) || !is_name(name) {
         return Err(Failed::Usage(format!("no lease can have the name {name:?} in the namespace {namespace:?}"))
-            .hint("use lower-case letters, digits, - and ., and name the namespace with -n"));
+            .hint("use lower-case letters, digits, - and ., and specify the namespace with -n"));
     }
     if printer.output.is_some() {
-        note("warning: --output has no effect on this command; leave it out");
+        note("warning: --output has no effect on this command; remove it");
     }
     let list = |names: &[String]| names.iter().map(|name| constant(name)).collect::<Vec<_>>().join(", ");
     let (lease, tables, writers) = (constant(&format!("{namespace}/{name}")), list(tables), list(writers));

@@ -24,12 +24,14 @@ impl Address {
         let address = Self::parse(text, FAILOVER_PORT)?;
         match address.ip() {
             Some(IpAddr::V6(_)) => {
-                Err("a Service takes no IPv6 address: give a host name that has this address".into())
+                Err("the Service cannot use an IPv6 address: specify a host name that resolves to it".into())
             }
-            Some(ip) if ip.is_unspecified() => Err(format!("nobody can connect to {ip}: give a host name or address")),
+            Some(ip) if ip.is_unspecified() => {
+                Err(format!("clients cannot connect to {ip}: specify a host name or a reachable address"))
+            }
             _ if address.host.ends_with(".svc") || address.host.trim_end_matches('.').ends_with(".cluster.local") => {
-                Err("a kube-apiserver does not look up the names of Services, and no pod is scheduled without leases: \
-                     run Tenure outside the cluster, and give its name there"
+                Err("a kube-apiserver does not resolve Service names, and no pod is scheduled without leases: run \
+                     Tenure outside the cluster, and specify its external name"
                     .into())
             }
             _ => Ok(address),
@@ -48,10 +50,10 @@ impl Address {
     fn parse(text: &str, usual_port: u16) -> Result<Self, String> {
         let text = text.trim();
         if text.contains('/') {
-            return Err("give HOST or HOST:PORT, without a scheme or a path".into());
+            return Err("specify HOST or HOST:PORT, without a scheme or a path".into());
         }
         if text.contains(',') {
-            return Err("give one host: a balancer, or a name that has the addresses of all replicas".into());
+            return Err("specify one host: a load balancer, or a DNS name that resolves to all replicas".into());
         }
         let ipv6 = |host: &str| host.trim_start_matches('[').trim_end_matches(']').parse::<Ipv6Addr>().ok();
         let (host, port) = match text.rsplit_once(':') {
@@ -64,7 +66,7 @@ impl Address {
         let host = match ipv6(host) {
             Some(ip) => ip.to_string(),
             None if is_dns_name(host) => host.to_ascii_lowercase(),
-            None => return Err(format!("{host:?} is not a host name, which has letters, digits, dashes and dots")),
+            None => return Err(format!("{host:?} is not a host name: use only letters, digits, dashes and dots")),
         };
         Ok(Self { host, port })
     }
@@ -104,9 +106,9 @@ mod tests {
     fn server_that_cannot_work_is_refused_with_advice() {
         for (text, advice) in [
             ("https://tenure:7404", "without a scheme"),
-            ("a,b", "give one host"),
-            ("[2001:db8::1]:7404", "no IPv6 address"),
-            ("0.0.0.0", "nobody can connect"),
+            ("a,b", "specify one host"),
+            ("[2001:db8::1]:7404", "cannot use an IPv6 address"),
+            ("0.0.0.0", "clients cannot connect"),
             ("tenure.tenure.svc", "outside the cluster"),
             ("tenure.tenure.svc.cluster.local.", "outside the cluster"),
             ("a:0", "not a port"),

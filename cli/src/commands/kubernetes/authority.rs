@@ -15,9 +15,9 @@ pub(super) fn bundle(file: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let read = File::open(file).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
     let found = read.map_err(|error| format!("cannot be read ({error})")).and_then(|_| certificates(&bytes));
-    found.map(|pem| STANDARD.encode(pem)).map_err(|problem| {
-        format!("{} {problem}: give --ca the certificate of Tenure's authority, such as ca.pem", file.display())
-    })
+    found
+        .map(|pem| STANDARD.encode(pem))
+        .map_err(|problem| format!("{} {problem}: set --ca to Tenure's CA certificate, such as ca.pem", file.display()))
 }
 
 /// Tells whether the `caBundle` of an APIService has certificates.
@@ -32,7 +32,7 @@ fn certificates(bytes: &[u8]) -> Result<String, String> {
     }
     let text = tenure_text::file::tidy_pem(bytes);
     if text.contains("PRIVATE KEY-----") {
-        return Err("has a private key, which must not get into Kubernetes".into());
+        return Err("has a private key, which must not be stored in Kubernetes".into());
     }
     let mut pem = String::new();
     for section in text.split(BEGIN).skip(1) {

@@ -62,7 +62,7 @@ fn failed(text: impl Into<String>, advice: impl Into<String>) -> Finding {
 }
 
 fn skipped() -> Finding {
-    Finding { verdict: Verdict::Skipped, text: "needs what has failed above".into(), advice: None }
+    Finding { verdict: Verdict::Skipped, text: "depends on a check that failed above".into(), advice: None }
 }
 
 impl From<Error> for Finding {
@@ -119,12 +119,12 @@ async fn round(kubectl: &Kubectl) -> Result<Report, Failed> {
         Ok(version) => version,
         Err(error @ Error::NotRun(_)) => return Err(Failed::Usage(error.to_string())),
         Err(error) => {
-            let advice = "start it, or give --kubeconfig the file of an administrator of the Kubernetes cluster";
+            let advice = "start it, or set --kubeconfig to the file of a Kubernetes cluster administrator";
             return Ok(vec![("kube-apiserver", failed(error.to_string(), advice))]);
         }
     };
     let version = version["gitVersion"].as_str().unwrap_or("an unknown version");
-    let mut report = vec![("kube-apiserver", ok(format!("answers, and runs {version}")))];
+    let mut report = vec![("kube-apiserver", ok(format!("responds, and runs {version}")))];
     report.push(("Service", kubectl.find(&SERVICE.path()).await.map_or_else(Finding::from, service)));
     let (finding, stored) = match kubectl.find(&API_SERVICE.path()).await {
         Ok(stored) => (api_service(stored.as_ref()), stored.unwrap_or_default()),
@@ -143,8 +143,8 @@ async fn round(kubectl: &Kubectl) -> Result<Report, Failed> {
 fn service(stored: Option<Value>) -> Finding {
     match stored.as_ref().map(objects::external_name) {
         None => failed("kube-system/tenure does not exist", CONNECT),
-        Some(None) => failed("kube-system/tenure is no ExternalName", format!("delete it, and {CONNECT}")),
-        Some(Some(host)) => ok(format!("kube-system/tenure stands for {host}")),
+        Some(None) => failed("kube-system/tenure is not an ExternalName Service", format!("delete it, and {CONNECT}")),
+        Some(Some(host)) => ok(format!("kube-system/tenure points to {host}")),
     }
 }
 
@@ -155,15 +155,15 @@ fn api_service(stored: Option<&Value>) -> Finding {
         let advice = format!("stop the schedulers and controller managers, and {CONNECT}");
         return failed("the kube-apiserver serves Leases itself, from etcd", advice);
     } else if !objects::leads_to_tenure(stored) {
-        "it names another Service than kube-system/tenure".to_owned()
+        "it refers to a Service other than kube-system/tenure".to_owned()
     } else if !stored["metadata"]["labels"][AUTOMANAGED].is_null() {
         format!("it has the label {AUTOMANAGED}, so a kube-apiserver will undo it")
     } else if !spec["caBundle"].as_str().is_some_and(authority::is_bundle) {
-        "its caBundle has no certificate by which the replicas are verified".to_owned()
+        "its caBundle has no certificate with which to verify the replicas".to_owned()
     } else if spec["service"]["port"] == KUBE_PORT {
-        let text = format!("it names port {KUBE_PORT}, where a replica that is cut off keeps its clients");
+        let text = format!("it uses port {KUBE_PORT}, where a partitioned replica keeps its clients");
         let advice =
-            format!("unless this is a balancer that asks /readyz, connect to the failover port {FAILOVER_PORT}");
+            format!("unless this is a load balancer that checks /readyz, connect to the failover port {FAILOVER_PORT}");
         return Finding { verdict: Verdict::Warning, ..failed(text, advice) };
     } else {
         return ok(format!("v1.coordination.k8s.io goes to port {} of the Service", spec["service"]["port"]));
@@ -174,7 +174,7 @@ fn api_service(stored: Option<&Value>) -> Finding {
 fn available(api_service: &Value) -> Finding {
     let mut conditions = api_service["status"]["conditions"].as_array().into_iter().flatten();
     match conditions.find(|condition| condition["type"] == "Available") {
-        None => failed("the kube-apiserver has not tried the address yet", "check again, or give --wait 1m"),
+        None => failed("the kube-apiserver has not tried the address yet", "check again, or pass --wait 1m"),
         Some(condition) if condition["status"] == "True" => ok("the kube-apiserver reaches the address"),
         Some(condition) => {
             let message = condition["message"].as_str().unwrap_or("it is not available");
@@ -197,8 +197,8 @@ async fn leases(kubectl: &Kubectl) -> Finding {
     let items = list["items"].as_array().into_iter().flatten();
     match items.filter(|lease| lease["metadata"]["annotations"]["tenure.dev/state"] == "Held").count() {
         0 => failed(
-            "no replica holds a lease in tenure-system, so the answer may not be Tenure's",
-            "see whether --server leads to Tenure, and leave server_identity on in its configuration",
+            "no replica holds a lease in tenure-system, so the response may not come from Tenure",
+            "check that --server points to Tenure, and keep server_identity enabled in its configuration",
         ),
         count => ok(format!("they come from Tenure, whose replicas hold {count} in tenure-system")),
     }
@@ -223,21 +223,21 @@ async fn components(kubectl: &Kubectl) -> Finding {
     ] {
         if let Err(error) = try_lease(&kubectl.acting_as(user, group), "kube-system", PROBE).await {
             let finding = Finding::from(error);
-            return Finding { text: format!("{user} cannot take a lease: {}", finding.text), ..finding };
+            return Finding { text: format!("{user} cannot acquire a lease: {}", finding.text), ..finding };
         }
     }
-    ok("schedulers, controller managers and kube-apiservers may take leases")
+    ok("schedulers, controller managers and kube-apiservers may acquire leases")
 }
 
 async fn nodes(kubectl: &Kubectl) -> Finding {
     let node = kubectl.acting_as(&format!("system:node:{PROBE}"), "system:nodes");
     if let Err(error) = try_lease(&node, "kube-node-lease", PROBE).await {
         let finding = Finding::from(error);
-        return Finding { text: format!("a node cannot take its lease: {}", finding.text), ..finding };
+        return Finding { text: format!("a node cannot acquire its lease: {}", finding.text), ..finding };
     }
     match try_lease(&node, "kube-node-lease", &format!("{PROBE}-other")).await {
         Ok(()) => failed("a node may write the lease of another node", format!("{POLICY}, and no other for nodes")),
-        Err(error) if error.is("Forbidden") => ok("a node may write its own lease, and not that of another"),
+        Err(error) if error.is("Forbidden") => ok("a node may write its own lease, but not another node's"),
         Err(error) => error.into(),
     }
 }
@@ -250,9 +250,9 @@ fn flag(metrics: &str) -> Finding {
     if stores().any(|line| line.contains(r#"resource="leases""#) || line.contains(r#"resource="leases.coordination"#)) {
         failed("the kube-apiserver has a store for Leases in etcd, and uses it whenever it starts", advice)
     } else if stores().next().is_none() {
-        Finding { verdict: Verdict::Warning, ..failed("the metrics do not say what is stored in etcd", advice) }
+        Finding { verdict: Verdict::Warning, ..failed("the metrics do not show what is stored in etcd", advice) }
     } else {
-        ok("the kube-apiserver that has answered keeps no Leases in etcd")
+        ok("the kube-apiserver that responded keeps no Leases in etcd")
     }
 }
 
@@ -269,10 +269,10 @@ mod tests {
         assert_eq!(api_service(Some(&good)).verdict, Verdict::Ok);
         for (pointer, value, verdict, text) in [
             ("/spec/service", Value::Null, Verdict::Failed, "from etcd"),
-            ("/spec/service/name", json!("other"), Verdict::Failed, "another Service"),
+            ("/spec/service/name", json!("other"), Verdict::Failed, "a Service other than"),
             ("/metadata", json!({ "labels": { AUTOMANAGED: "onstart" } }), Verdict::Failed, "will undo it"),
             ("/spec/caBundle", Value::Null, Verdict::Failed, "no certificate"),
-            ("/spec/service/port", json!(7403), Verdict::Warning, "cut off"),
+            ("/spec/service/port", json!(7403), Verdict::Warning, "partitioned"),
         ] {
             let mut stored = good.clone();
             *stored.pointer_mut(pointer).unwrap() = value;

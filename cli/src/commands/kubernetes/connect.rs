@@ -29,7 +29,7 @@ pub(super) async fn connect(printer: Printer, global: &Global, args: ConnectArgs
         (Some(Part::Objects) | None, _) => {
             let server = server(&args)?;
             let ca = global.ca.as_ref().ok_or_else(|| {
-                usage("give --ca, the certificate of Tenure's authority: a kube-apiserver connects only with TLS")
+                usage("pass --ca with Tenure's CA certificate: a kube-apiserver connects only with TLS")
             })?;
             let bundle = authority::bundle(ca).map_err(Failed::Usage)?;
             let both = [objects::service(server), objects::api_service(server, &bundle)];
@@ -50,7 +50,7 @@ fn usage(text: &str) -> Failed {
 }
 
 fn server(args: &ConnectArgs) -> Result<&Address, Failed> {
-    let missing = "give --server: the address of a balancer, or a name that has the addresses of all replicas";
+    let missing = "pass --server with the address of a load balancer, or a DNS name that resolves to all replicas";
     args.server.as_ref().ok_or_else(|| usage(missing))
 }
 
@@ -61,7 +61,9 @@ async fn find(kubectl: &Kubectl, place: Place) -> Result<Option<Value>, Failed> 
 async fn apply(printer: Printer, kubectl: &Kubectl, [service, api_service]: &[Value; 2]) -> Result<(), Failed> {
     if find(kubectl, SERVICE).await?.is_some_and(|stored| objects::external_name(&stored).is_none()) {
         let title = SERVICE.title;
-        return Err(Failed::Refused(format!("{title} exists, and is no ExternalName: delete it if nothing needs it")));
+        return Err(Failed::Refused(format!(
+            "{title} exists, but is not an ExternalName Service: delete it if nothing needs it"
+        )));
     }
     let was_local = find(kubectl, API_SERVICE).await?.is_some_and(|stored| stored["spec"]["service"].is_null());
     for (place, object) in [(SERVICE, service), (API_SERVICE, api_service)] {
@@ -94,7 +96,7 @@ async fn write(kubectl: &Kubectl, place: Place, wanted: &Value) -> Result<&'stat
             written => return written.map_err(|error| error.about(place.title)),
         }
     }
-    Err(Failed::Refused(format!("{} was changed by somebody else {ATTEMPTS} times: try again", place.title)))
+    Err(Failed::Refused(format!("{} was changed by another client {ATTEMPTS} times: try again", place.title)))
 }
 
 /// Tells whether a write would change nothing. The stored object also has the defaults of Kubernetes.
@@ -112,7 +114,7 @@ pub(super) async fn disconnect(printer: Printer, kubectl: &Kubectl) -> Result<()
                 kubectl.delete(&place.path()).await.map_err(|error| error.about(place.title))?;
                 "deleted"
             }
-            Some(_) => "does not lead to Tenure, and stays",
+            Some(_) => "does not point to Tenure, so it was not deleted",
         };
         printer.line(&format!("{} {outcome}", place.title))?;
     }

@@ -32,7 +32,7 @@ const MAX_MESSAGE_CHARS: usize = 1_000;
 pub(super) enum Error {
     #[error("kubectl cannot be run ({0}): install it, and put it on the PATH")]
     NotRun(io::Error),
-    #[error("kubectl has not ended within {}; --timeout gives it more time", short(*.0))]
+    #[error("kubectl did not finish within {}; --timeout gives it more time", short(*.0))]
     Silent(Duration),
     /// The last words of kubectl.
     #[error("{0}")]
@@ -84,7 +84,8 @@ impl Kubectl {
 
     pub(super) async fn get(&self, path: &str) -> Result<Value, Error> {
         let text = self.text(path).await?;
-        serde_json::from_str(&text).map_err(|error| Error::Said(format!("the answer for {path} is not JSON: {error}")))
+        serde_json::from_str(&text)
+            .map_err(|error| Error::Said(format!("the response for {path} is not JSON: {error}")))
     }
 
     /// Returns an object, or `None` if it does not exist.
@@ -119,7 +120,7 @@ impl Kubectl {
         match self.output(words, input).await? {
             (status, output, _) if status.success() => Ok(output),
             (status, _, errors) if errors.trim().is_empty() => {
-                Err(Error::Said(format!("kubectl has ended with {status}")))
+                Err(Error::Said(format!("kubectl failed with {status}")))
             }
             (_, _, errors) => Err(Error::Said(message(&errors))),
         }

@@ -85,7 +85,7 @@ impl Session {
 
     /// Returns the claims that are held and asked to yield, which every answer names.
     pub(super) fn yields(&self) -> Vec<Value> {
-        let advice = "Finish or stop your work on it, and release it. It is lost when the time is over.";
+        let advice = "Finish or stop your work on it, and release it. You lose the claim when the time is up.";
         let told = |(resource, claim): (&String, &Claim)| {
             let left = claim.lease.yield_in().filter(|_| claim.loss().is_none())?;
             Some(json!({"resource": resource, "yield_in_seconds": left.as_secs(), "advice": advice}))
@@ -127,11 +127,11 @@ impl Session {
         let mut answer =
             json!({"claimed": true, "resource": resource.text, "lease": resource.lease, "token": lease.token()});
         if let Err(failed) = labelled {
-            answer["warning"] = format!("the lease may have other labels than those of this claim: {failed}").into();
+            answer["warning"] = format!("the lease's labels may differ from this claim's: {failed}").into();
         }
         let claim = Claim { lease, detached: args.detached_seconds.is_some(), ended: None };
         if let Some(reason) = claim.loss() {
-            return Err(Failed::NotDone(format!("the claim was lost at once: {reason}; claim the resource again")));
+            return Err(Failed::NotDone(format!("the claim was lost immediately: {reason}; claim the resource again")));
         }
         if self.claims().insert(resource.text, claim).is_some() {
             answer["warning"] = "your earlier claim was lost, so others may have changed the resource since".into();
@@ -155,7 +155,9 @@ impl Session {
     fn token(&self, resource: &Resource, named: Option<tools::Token>) -> Result<u64, Failed> {
         named.map(|token| token.0).or_else(|| Some(self.claims().get(&resource.text)?.lease.token())).ok_or_else(|| {
             let text = &resource.text;
-            Failed::Refused(format!("this session has not claimed {text:?}; a claim of an earlier one needs its token"))
+            Failed::Refused(format!(
+                "this session has not claimed {text:?}; a claim from an earlier session needs its token"
+            ))
         })
     }
 
@@ -191,7 +193,7 @@ impl Session {
                 }
                 Ok(lost(reason))
             }
-            None => Err(Failed::Unknown("the answer to the renewal was empty; call renew again".into())),
+            None => Err(Failed::Unknown("the renewal response was empty; call renew again".into())),
         }
     }
 
@@ -216,9 +218,9 @@ impl Session {
             ..ReleaseRequest::default()
         };
         let response = self.client.raw().release(request).await.map_err(|error| {
-            Failed::Unknown(format!("{}; the claim is not renewed any more, and runs out by itself", error.failure()))
+            Failed::Unknown(format!("{}; the claim is no longer renewed, and will expire", error.failure()))
         })?;
-        Ok(match loss.or_else(|| (response.outcome() != Outcome::Released).then(|| "it had ended before".into())) {
+        Ok(match loss.or_else(|| (response.outcome() != Outcome::Released).then(|| "it had already ended".into())) {
             None => json!({"released": true, "resource": resource.text}),
             Some(reason) => json!({"released": false, "resource": resource.text, "reason": reason}),
         })

@@ -53,7 +53,7 @@ pub(crate) async fn serve(client: &Client, namespace: &str, args: McpArgs) -> Re
     tokio::select! {
         closed = close => served.and(closed),
         _ = signals.next() => {
-            note("left without waiting for the cluster; claims that are not released run out by themselves");
+            note("exited without waiting for the cluster; claims that were not released will expire");
             Err(Failed::Interrupted)
         }
     }

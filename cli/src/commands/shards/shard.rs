@@ -148,7 +148,7 @@ impl Shard {
     fn fail(&mut self, site: &mut Site<'_>, text: &str, result: &HoldResult) {
         self.has_failed = true;
         self.lease.set_result(result);
-        site.notes.say(format!("{text}; the shard is released, and tried again after a pause"));
+        site.notes.say(format!("{text}; the shard is released, and will be retried after a delay"));
     }
 
     fn spawn(&mut self, site: &mut Site<'_>) -> io::Result<()> {
@@ -227,7 +227,8 @@ impl Shard {
         }
         if dying >= NOTICE_DELAY && !std::mem::replace(&mut run.has_named_survivors, true) {
             let heading = format!(
-                "a part of the command cannot be stopped and still runs; {}:{} is renewed if that is still possible:",
+                "part of the command cannot be stopped and is still running; {}:{} is renewed if that is still \
+                 possible:",
                 site.place, self.number
             );
             site.notes.name(&heading, &site.family.processes(self.number));

@@ -245,8 +245,11 @@ impl Worker<'_> {
         let delay = if held == 0 { IDLE_NOTICE_DELAY + rules.duration / 3 } else { COUNT_INTERVAL };
         if !rules.quiet && ending.is_none() && Some(held) != self.counted.0 && since(self.counted.1) >= delay {
             let is_spare = !self.has_had_shards;
-            let why =
-                if is_spare { ": there are more workers than shards, or others have yet to give some up" } else { "" };
+            let why = if is_spare {
+                ": there are more workers than shards, or other workers have not released theirs yet"
+            } else {
+                ""
+            };
             self.counted = (Some(held), clock::readings());
             notes.say(format!("{place}: this worker has {held} of {}{why}", counted(args.count, "shard")));
         }
@@ -297,13 +300,13 @@ impl Worker<'_> {
             (_, None) => {
                 let keeps_shards = args.reclaim;
                 if !rules.quiet {
-                    notes.say(format!("{place}: stopping; the commands have {} to end", short(args.drain)));
+                    notes.say(format!("{place}: stopping; the commands have {} to exit", short(args.drain)));
                 }
                 self.stop(keeps_shards);
             }
             (_, Some(_)) if running().next().is_some() && running().all(Shard::has_survivors) => {
                 return Err(Failed::Refused(format!(
-                    "{place}: a part of a command could not be stopped, and still runs"
+                    "{place}: part of a command could not be stopped, and is still running"
                 )));
             }
             // Only people repeat INT. Supervisors may send TERM both to a process and to its group.
@@ -324,7 +327,8 @@ impl Worker<'_> {
         let all = numbers().flat_map(|number| family.processes(number));
         let unstoppable: Vec<_> = all.filter(Process::refuses_signals).collect();
         if !unstoppable.is_empty() {
-            return notes.name(&format!("not stopped, because a command would run on without {place}:"), &unstoppable);
+            return notes
+                .name(&format!("not suspended, because a command would keep running without {place}:"), &unstoppable);
         }
         // The second round finds the processes that were being started during the first.
         numbers().chain(numbers()).for_each(|number| family.signal_all(number, Signal::STOP));
@@ -356,7 +360,7 @@ impl Worker<'_> {
         let duration = short(self.site.rules.duration);
         if !is_confirmed {
             return Err(Failed::Unknown(format!(
-                "{place}: not all releases are confirmed; shards run out within {duration}"
+                "{place}: not all releases are confirmed; shards expire within {duration}"
             )));
         }
         match kept {

@@ -62,7 +62,7 @@ fn subleases(frame: &mut Frame<'_>, area: Rect, detail: &Detail, now: Timestamp)
 
 fn shards(frame: &mut Frame<'_>, area: Rect, detail: &Detail) {
     let (held, all) = (detail.lease.subleases, detail.lease.shards);
-    let read = if detail.partial { "; only a part is listed" } else { "" };
+    let read = if detail.partial { "; the list is truncated" } else { "" };
     let failing = detail.lease.group.unwrap_or_default().failing;
     let summary =
         format!("{held} of {all} held, {} without a holder, {failing} failing{read}", all.saturating_sub(held));
@@ -108,7 +108,7 @@ fn queue(frame: &mut Frame<'_>, area: Rect, detail: &Detail) {
     let (name, word) = if is_group { ("Workers", "in the group") } else { ("Queue", "waiting") };
     let area = heading(frame, area, name, &format!("{} {word}", detail.lease.waiters));
     if detail.queue.is_empty() {
-        return frame.render_widget(text("Nobody waits for this lease.", FAINT), area);
+        return frame.render_widget(text("This lease has no waiters.", FAINT), area);
     }
     let rows = detail.queue.iter().map(|waiter| {
         [

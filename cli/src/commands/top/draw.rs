@@ -94,14 +94,15 @@ pub(super) fn text(text: impl AsRef<str>, style: Style) -> Span<'static> {
 /// Returns the first line, which says whether the rest can be trusted.
 fn verdict(status: &Source<StatusResponse>) -> Line<'static> {
     let status = match (&status.trouble, &status.data) {
-        (Some(_), _) => return text("HEALTH UNKNOWN: everything below may be old", BAD.reversed()).into(),
+        (Some(_), _) => return text("HEALTH UNKNOWN: everything below may be stale", BAD.reversed()).into(),
         (None, None) => return text("Connecting", WARNING).into(),
         (None, Some(status)) => status,
     };
     let voters = || status.members.iter().filter(|member| member.role() == Role::Voter);
     if !status.progress_known || voters().filter(|voter| voter.reachable).count() <= voters().count() / 2 {
         let node = status.header.as_ref().map_or(0, |header| header.served_by);
-        return text(format!("NO MAJORITY as seen by node {node}: everything below may be old"), BAD.reversed()).into();
+        return text(format!("NO MAJORITY as seen by node {node}: everything below may be stale"), BAD.reversed())
+            .into();
     }
     let healthy = status.members.iter().all(|member| problem(member).is_none());
     let word = if healthy { text("HEALTHY", GOOD) } else { text("DEGRADED", WARNING) };
@@ -114,7 +115,7 @@ fn verdict(status: &Source<StatusResponse>) -> Line<'static> {
 
 fn problem(member: &Member) -> Option<&str> {
     let told = member.health.as_ref().map(|health| health.problem.as_str()).filter(|problem| !problem.is_empty());
-    told.or_else(|| (!member.reachable).then_some("is not reached by a raft leader"))
+    told.or_else(|| (!member.reachable).then_some("is not reached by a Raft leader"))
 }
 
 /// Draws a line with a name and a summary. Returns the room below it.
@@ -144,7 +145,7 @@ pub(super) fn pane<'a, T>(
             return Some((data, rest));
         }
         (None, Some(trouble)) => text(format!("Not known: {trouble}"), BAD),
-        (None, None) => text("No answer yet.", FAINT),
+        (None, None) => text("No response yet.", FAINT),
     };
     frame.render_widget(Paragraph::new(message).wrap(Wrap { trim: true }), inner);
     None
@@ -227,7 +228,7 @@ fn heartbeats(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) 
     const STATES: [(State, &str); 3] = [(State::Expired, "Gone"), (State::Held, "Ready"), (State::Free, "Left")];
     let opened = pane(frame, area, "Heartbeats", &model.nodes, |nodes| {
         let count = |(state, word)| format!("{} {word}", nodes.known.values().filter(|node| node.0 == state).count());
-        STATES.map(count).join(", ") + if nodes.partial { "; further nodes are not followed" } else { "" }
+        STATES.map(count).join(", ") + if nodes.partial { "; further nodes are not tracked" } else { "" }
     });
     let Some((nodes, area)) = opened else { return };
     if nodes.known.is_empty() {
@@ -256,8 +257,8 @@ fn leases(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
         let all = format!("all namespaces but {}", model.nodes_namespace);
         let place = if scope.all_namespaces { &all } else { &scope.namespace };
         let with = if scope.label_selector.is_empty() { "" } else { " with " };
-        let count = if leases.partial { "a part of those".to_owned() } else { leases.recent.len().to_string() };
-        format!("{count} in {place}{with}{}, trouble first, then last changed", scope.label_selector)
+        let count = if leases.partial { "some leases".to_owned() } else { leases.recent.len().to_string() };
+        format!("{count} in {place}{with}{}, problems first, then last changed", scope.label_selector)
     });
     let Some((leases, area)) = opened else { return };
     let selected = model.selected_row();

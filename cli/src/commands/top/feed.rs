@@ -36,7 +36,7 @@ pub(super) async fn poll_status(client: &Client, model: &RefCell<Model>) -> Infa
         let answer = match timeout(MAX_SILENCE, &mut call).await {
             Ok(answer) => answer,
             Err(_) => {
-                model.borrow_mut().status.trouble.get_or_insert_with(|| "no replica has answered yet".into());
+                model.borrow_mut().status.trouble.get_or_insert_with(|| "no replica has responded yet".into());
                 call.await
             }
         };

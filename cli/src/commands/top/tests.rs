@@ -132,7 +132,7 @@ fn the_model_is_bounded_and_says_so() {
         nodes.apply(handed_over(&n.to_string(), "new"), NOW);
     }
     assert_eq!((leases.recent.len(), leases.changes.len(), nodes.known.len()), (MAX_ROWS, MAX_ROWS, MAX_NODES));
-    assert_shows(&model, &["a part of those", "further nodes are not followed"]);
+    assert_shows(&model, &["some leases", "further nodes are not tracked"]);
 }
 
 fn seconds(seconds: i64) -> Option<prost_types::Duration> {
@@ -310,7 +310,7 @@ fn keys_choose_and_open_a_lease_while_the_rows_move() {
     model.leases.data.as_mut().unwrap().apply(handed_over("newest", "c"), NOW);
     press(KeyCode::Enter, View::Leases, &mut model, &opened);
     assert_eq!(model.selected.as_ref().map(|(_, name)| name.as_str()), Some("older"));
-    assert_shows(&model, &["No answer yet", "Esc: back"]);
+    assert_shows(&model, &["No response yet", "Esc: back"]);
     press(KeyCode::Esc, View::Leases, &mut model, &opened);
     assert_shows(&model, &["newest c HELD"]);
 }

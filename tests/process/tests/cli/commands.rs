@@ -112,7 +112,7 @@ async fn release_says_how_a_hold_has_ended_that_is_over() -> anyhow::Result<()> 
     let watch = Tool::start(&cluster, &["watch", "job", "--after", &revision])?;
     watch.line("its end", |line| line.contains("EXPIRED").then_some(())).await?;
     let late = run(&cluster, &["release", "job", "--token", &token]).await?.exited(0)?;
-    ensure!(late.out.contains("has ended before (EXPIRED)"), "{late:?}");
+    ensure!(late.out.contains("had already ended (EXPIRED)"), "{late:?}");
     let token = run(&cluster, &["acquire", "job"]).await?.exited(0)?.out;
     let twice = [
         run(&cluster, &["release", "job", "--token", token.trim()]).await?.exited(0)?,
@@ -136,11 +136,11 @@ async fn silence_of_the_cluster_is_told_long_before_a_command_gives_up() -> anyh
     let (closed, deaf) = (ports::find()?, TcpListener::bind("127.0.0.1:0").await?);
     let deaf = deaf.local_addr()?.to_string();
     let get = tool(&closed.addr(), &["get", "job"])?;
-    get.says("no answer yet").await?;
+    get.says("no response yet").await?;
     get.says("trying for another 59m").await?;
     get.says(&format!("{}: cannot connect", closed.addr())).await?;
     tool(&deaf, &["delete", "job"])?.says(&format!("  {deaf}: ")).await?;
-    tool(&closed.addr(), &["exec", "job", "--", "true"])?.says("trying until a replica answers").await
+    tool(&closed.addr(), &["exec", "job", "--", "true"])?.says("trying until a replica responds").await
 }
 
 #[tokio::test]
@@ -157,7 +157,7 @@ async fn revoke_hands_over_to_the_waiter_that_get_shows() -> anyhow::Result<()> 
     table.line("the waiter", |line| (line.contains("bob") && line.contains("WAITING")).then_some(())).await?;
 
     let revoked = run(&cluster, &["revoke", "job"]).await?.exited(0)?;
-    ensure!(revoked.out.contains("bob holds it now") && revoked.err.contains("may go on"), "{revoked:?}");
+    ensure!(revoked.out.contains("bob holds it now") && revoked.err.contains("may keep working"), "{revoked:?}");
     let next = next.ended().await?.exited(0)?.out;
     run(&cluster, &["revoke", "job", "--token", token]).await?.exited(0)?;
     ensure!(run(&cluster, &["renew", "--token", token]).await?.exited(1)?.err.contains("REVOKED"));

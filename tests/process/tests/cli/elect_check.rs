@@ -30,7 +30,7 @@ async fn daemon_outlives_a_check_only_on_request() -> anyhow::Result<()> {
         if code == 0 {
             candidate.line("ELECTED", |line| line.contains("ELECTED").then_some(())).await?;
         } else {
-            candidate.says("the check has failed").await?;
+            candidate.says("the check failed").await?;
         }
         // The candidate waits for the cleanup before it exits.
         candidate.signal(Signal::TERM)?;
@@ -41,7 +41,7 @@ async fn daemon_outlives_a_check_only_on_request() -> anyhow::Result<()> {
         if is_running {
             kill_process(Pid::from_raw(pid).context("a process id")?, Signal::KILL)?;
         }
-        ensure!(is_running == survives && !output.err.contains("are left"), "{words:?}: {output:?}");
+        ensure!(is_running == survives && !output.err.contains("left processes"), "{words:?}: {output:?}");
         let warns = launcher.starts_with("setsid") && code == 0 && !survives;
         ensure!(output.err.contains("--check-keep-daemons") == warns, "{words:?}: {output:?}");
     }
@@ -57,7 +57,7 @@ async fn stopped_daemons_cause_one_warning() -> anyhow::Result<()> {
         cluster.dir().join("checks").display()
     );
     let candidate = Tool::start(&cluster, &["elect", "db", "--check", &check, "--check-timeout=1h"])?;
-    candidate.says("the check has failed").await?;
+    candidate.says("the check failed").await?;
     candidate.signal(Signal::TERM)?;
     let output = candidate.ended().await?.exited(0)?;
     ensure!(output.err.matches("--check-keep-daemons").count() == 1, "{output:?}");

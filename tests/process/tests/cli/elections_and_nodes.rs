@@ -36,7 +36,7 @@ async fn elections_are_told_live_and_handed_over() -> anyhow::Result<()> {
     first.signal(Signal::TERM)?;
     let ended = first.ended().await?.exited(0)?;
     ensure!(
-        ended.err.contains("campaigning for default/main as a") && ended.err.contains("default/main is resigned"),
+        ended.err.contains("campaigning for default/main as a") && ended.err.contains("resigned from default/main"),
         "{ended:?}"
     );
     let next = line(&second, &[("state", "ELECTED"), ("holder", "b")]).await?;
@@ -93,7 +93,7 @@ async fn nodes_are_ready_unknown_or_left() -> anyhow::Result<()> {
     ensure!(unknown["since"].is_string(), "{unknown}");
     leaves.signal(Signal::TERM)?;
     let ended = leaves.ended().await?.exited(0)?;
-    ensure!(ended.err.contains("nodes/leaves is released: others see at once that it has left"), "{ended:?}");
+    ensure!(ended.err.contains("nodes/leaves is released: others see immediately that it has left"), "{ended:?}");
     let left = line(&watch, &[("name", "leaves"), ("state", "Left")]).await?;
     ensure!(left["since"].is_string(), "{left}");
 

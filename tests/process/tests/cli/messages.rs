@@ -91,7 +91,7 @@ async fn apply_names_a_namespace_that_it_uses_in_place_of_the_given_one() -> any
     let cluster = Cluster::one("cli-apply-namespace").await?;
     let lease = "---\napiVersion: tenure.dev/v1\nkind: Lease\nmetadata: {name: a, namespace: prod}\n".repeat(2);
     let other = fed(&cluster, &["apply", "-n", "staging", "-f", "-"], &lease).await?.exited(0)?.err;
-    ensure!(other.contains("the namespace prod is used, and not staging") && other.lines().count() == 1, "{other}");
+    ensure!(other.contains("using the namespace prod instead of staging") && other.lines().count() == 1, "{other}");
     for flags in [&["apply", "-f", "-"][..], &["apply", "-f", "-", "-n", "prod"]] {
         ensure!(!fed(&cluster, flags, &lease).await?.exited(0)?.err.contains("warning"));
     }

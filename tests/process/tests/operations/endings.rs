@@ -183,7 +183,7 @@ async fn older_release_ignores_reports_and_they_begin_when_the_upgrade_is_finish
     cluster.start_all().await?;
     let api = cluster.api();
     hold_and_release(&api, "default", "lock", Reported::Shutdown).await?;
-    says(&tenure(&cluster, "why lock", 1).await?, "needs replicas of 0.1.6")?;
+    says(&tenure(&cluster, "why lock", 1).await?, "needs replicas that run 0.1.6")?;
 
     // Neither a report nor a revocation ends the way back.
     for program in [None, Some(&release), None] {

@@ -106,7 +106,7 @@ async fn new_cluster_uses_the_newest_version_and_keeps_changed_limits() -> anyho
     says(&tenure(&cluster, "cluster limits", 0).await?, "1 leases, and a lease 10000 waiters")?;
     says(
         &eventually(async || tenure(&cluster, "cluster upgrade --check", 0).await).await?,
-        &format!("Every program that supports {NEWEST}"),
+        &format!("any release that supports {NEWEST}"),
     )?;
     cluster.passed()
 }

@@ -37,7 +37,7 @@ impl Report {
         if status.members.is_empty() {
             let node = status.header.unwrap_or_default().served_by;
             return Err(Failed::Refused(format!(
-                "node {node} has answered, and belongs to no cluster yet: {WHY_NO_CLUSTER}"
+                "node {node} responded, but belongs to no cluster yet: {WHY_NO_CLUSTER}"
             )));
         }
         let status = first_release::complete(client, status).await;
@@ -69,7 +69,8 @@ impl Report {
         let made_for = duration(self.status.max_round_trip.as_ref()).filter(|made_for| longest > *made_for)?;
         let fitting = longest.as_millis().next_multiple_of(50).min(500);
         Some(format!(
-            "The timing is made for round trips of up to {}. If they stay this long, set raft.round_trip = \"{fitting}ms\" on every replica.\n",
+            "The Raft timeouts assume round trips of up to {}. If they stay this long, set raft.round_trip = \
+             \"{fitting}ms\" on every replica.\n",
             short(made_for)
         ))
     }
@@ -141,7 +142,7 @@ pub(super) async fn health(client: &Client, printer: Printer) -> Result<(), Fail
     let table =
         printer.table(&["NODE", "ROLE", "HEALTHY", "SINCE", "ROUND-TRIP", "WHY"]).print(&rows.collect::<Vec<_>>());
     let verdict = match report.failure_tolerance() {
-        None => "The healthy voters are no majority.".to_owned(),
+        None => "The healthy voters do not form a quorum.".to_owned(),
         Some(0) => "The cluster stops if a healthy voter fails.".to_owned(),
         Some(voters) => format!("The cluster survives the failure of {voters} of its healthy voters."),
     };
@@ -161,16 +162,16 @@ pub(super) async fn upgrade(client: &Client, printer: Printer) -> Result<(), Fai
         printer.table(&["NODE", "ROLE", "HEALTHY", "VERSION", "SUPPORTS", "NEEDS"]).print(&rows.collect::<Vec<_>>());
     let needed = report.members.iter().map(|(_, health)| health.needed_version).max().unwrap_or(0);
     let versions = match report.status.cluster_version {
-        0 => "The cluster version is not known: a member is silent.".to_owned(),
+        0 => "The cluster version is unknown: a member is unresponsive.".to_owned(),
         version if needed < version && version >= FINISHED_VERSION => {
             let finish = command::tenure(&["cluster", "upgrade", "--finish"], &[]);
             format!(
-                "The cluster version is {needed}, and all members support {version}. Every program that supports {needed} can take a member's place.\n\
-                 To use all of version {version}, and give up the way back, run: {finish}"
+                "The cluster version is {needed}, and all members support {version}. A member can run any release that \
+                 supports {needed}.\nTo activate version {version}, after which you cannot downgrade, run: {finish}"
             )
         }
         version => {
-            format!("The cluster version is {version}. Every program that supports {needed} can take a member's place.")
+            format!("The cluster version is {version}. A member can run any release that supports {needed}.")
         }
     };
     let stops =

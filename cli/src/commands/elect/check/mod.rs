@@ -57,7 +57,10 @@ fn parse_command(text: &str) -> Result<String, &'static str> {
 }
 
 fn parse_failures(text: &str) -> Result<u32, &'static str> {
-    text.parse().ok().filter(|count| *count > 0).ok_or("write a number from 1, which steps down at the first failure")
+    text.parse()
+        .ok()
+        .filter(|count| *count > 0)
+        .ok_or("use a number of at least 1; with 1, the leader steps down at the first failure")
 }
 
 fn parse_time(text: &str) -> Result<Duration, String> {
@@ -95,20 +98,20 @@ impl Check {
         let permit = timeout(EXIT_TIMEOUT, Arc::clone(&self.runs).acquire_owned()).await;
         let Ok(Ok(permit)) = permit else {
             return Some(format!(
-                "the check waits, because {MAX_RUNS} earlier runs have processes that cannot be ended"
+                "the check is delayed, because {MAX_RUNS} earlier runs have processes that cannot be killed"
             ));
         };
         match timeout(self.timeout, run(&self.command, self.keeps_daemons, permit)).await {
             Ok(Ok(failure)) => failure,
             Ok(Err(error)) => Some(format!("the check cannot be run: {error}")),
-            Err(_) => Some(format!("the check has not ended within {}", short(self.timeout))),
+            Err(_) => Some(format!("the check did not finish within {}", short(self.timeout))),
         }
     }
 
     /// Waits until no run has a process left.
     pub(super) async fn wait_for_processes(&self) {
         if timeout(EXIT_TIMEOUT, self.runs.acquire_many(MAX_RUNS)).await.is_err() {
-            note("warning: processes of the check are left, which this user cannot end");
+            note("warning: the check left processes that this user cannot kill");
         }
     }
 }
@@ -158,8 +161,8 @@ async fn run(command: &str, keeps_daemons: bool, permit: OwnedSemaphorePermit) -
     let said = String::from_utf8_lossy(&said);
     let failure = match status.map(ExitStatus::from_raw) {
         Ok(status) if status.success() => return Ok(None),
-        Ok(status) => format!("the check has failed ({status}) {said}"),
-        Err(_) => format!("the check has ended without a result {said}"),
+        Ok(status) => format!("the check failed ({status}) {said}"),
+        Err(_) => format!("the check ended without a result {said}"),
     };
     Ok(Some(failure.trim_end().to_owned()))
 }

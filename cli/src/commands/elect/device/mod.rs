@@ -36,7 +36,7 @@ impl Device {
         let device = Self { name: name.to_owned(), used_index: index.into(), packets, keeps_prefix };
         let has_ipv6 = device.ipv6_setting("disable_ipv6").is_ok_and(|is_off| !is_off);
         if addresses.iter().any(|address| address.addr().is_ipv6()) && !has_ipv6 {
-            return Err(io::Error::other("IPv6 is switched off for it; see the sysctl disable_ipv6"));
+            return Err(io::Error::other("IPv6 is disabled on it; see the sysctl disable_ipv6"));
         }
         Ok(device)
     }
