@@ -102,9 +102,9 @@ fn unknown_route(path: &str, explain: Explain) -> Response<Body> {
     let refuse = |message| error::response(&explain(Refusal::UnknownRoute(message)));
     let verbs = routes::of_path(path).map(|route| route.verb.as_str()).collect::<Vec<_>>().join(", ");
     if verbs.is_empty() {
-        return refuse(format!("no call has this path; GET {OPENAPI_PATH} lists all"));
+        return refuse(format!("no method has this path; GET {OPENAPI_PATH} lists all paths"));
     }
-    let mut response = refuse(format!("this path takes only {verbs}"));
+    let mut response = refuse(format!("this path accepts only {verbs}"));
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
     response.headers_mut().extend(HeaderValue::try_from(verbs).map(|verbs| (header::ALLOW, verbs)));
     response

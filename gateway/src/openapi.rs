@@ -151,7 +151,7 @@ fn error() -> Value {
         "details": {
             "type": "array",
             "items": { "type": "object" },
-            "description": "A google.rpc.ErrorInfo, and perhaps a RetryInfo and a BadRequest. Each has its @type.",
+            "description": "A google.rpc.ErrorInfo, and optionally a RetryInfo and a BadRequest. Each has its @type.",
         },
     });
     let required = ["code", "status", "reason", "message", "details"];

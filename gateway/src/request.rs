@@ -95,18 +95,18 @@ async fn read(mut body: Body, explain: Explain) -> Result<Vec<u8>, Status> {
 pub(crate) fn message(route: &Route, uri: &Uri, body: &[u8]) -> Result<DynamicMessage, Refusal> {
     let (query, kind, verb) = (uri.query().unwrap_or_default(), route.method.input(), &route.verb);
     if route.has_body && !query.is_empty() {
-        return Err(invalid("query", format_args!("a {verb} has its fields in the body, as JSON")));
+        return Err(invalid("query", format_args!("a {verb} must send its fields in the body, as JSON")));
     }
     let body = file::decode(body).map_err(|error| invalid("body", error))?;
     let mut message = match body.trim_ascii() {
         "" | "{}" => DynamicMessage::new(kind.clone()),
         _ if route.has_body => from_json(&kind, &body)?,
-        _ => return Err(invalid("body", format_args!("a {verb} has its fields in the query"))),
+        _ => return Err(invalid("body", format_args!("a {verb} must send its fields in the query"))),
     };
     for (name, text) in form_urlencoded::parse(query.as_bytes()) {
         let field = kind.get_field_by_json_name(&name).or_else(|| kind.get_field_by_name(&name)).ok_or_else(|| {
             let known: Vec<_> = kind.fields().map(|field| field.json_name().to_owned()).collect();
-            invalid(&name, format_args!("this call has no such parameter; it has [{}]", known.join(", ")))
+            invalid(&name, format_args!("this method has no such parameter; it accepts [{}]", known.join(", ")))
         })?;
         set(&mut message, &field, &text)?;
     }
@@ -166,7 +166,7 @@ fn explained(kind: &MessageDescriptor, body: &str, error: &serde_json::Error) ->
     let _ = DynamicMessage::deserialize(kind.clone(), serde_path_to_error::Deserializer::new(&mut json, &mut track));
     let (path, mut description) = (track.path(), error.to_string());
     if description.contains("duration") {
-        description.push_str("; a duration is a text with its unit, for example \"15s\"");
+        description.push_str("; a duration is a string with a unit, for example \"15s\"");
     }
     if error.is_syntax() {
         description.push_str(&look_alike::in_line(body, error.line()));

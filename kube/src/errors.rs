@@ -131,20 +131,14 @@ pub(crate) fn version_missing(name: &str) -> Failure {
 
 /// Returns the error for an outcome that no command of this API has.
 pub(crate) fn unexpected(outcome: &Outcome) -> Failure {
-    Failure::new(
-        500,
-        Reason::InternalError,
-        format!("the lease table answered with an unexpected outcome: {outcome:?}"),
-    )
+    Failure::new(500, Reason::InternalError, format!("the lease table returned an unexpected outcome: {outcome:?}"))
 }
 
 /// Returns the error for a write that would take a lease from its holder.
 pub(crate) fn held_by_another(name: &str, holder: &str, left_ms: u64) -> Failure {
     let (holder, seconds) = (quoted(holder), left_ms / 1000 + 1);
-    let why = format!(
-        "the lease is held by {holder}, whose hold lasts for another {seconds} s unless it is renewed; try again after \
-         that"
-    );
+    let why =
+        format!("the lease is held by {holder}, and expires in {seconds} s unless it is renewed; try again after that");
     conflict(name, &why)
 }
 
@@ -158,7 +152,7 @@ pub(crate) fn forbidden(name: &str, why: &str) -> Failure {
 
 /// Returns the same error without what it says about leases that the caller may not see. `right` would show them.
 pub(crate) fn without_details(failure: Failure, right: &str) -> Failure {
-    let message = format!("the request fails for a lease, and only a user with the right to {right} it is told why");
+    let message = format!("the request failed for a lease; only a user with permission to {right} it can see why");
     Failure { message, details: None, ..failure }
 }
 
@@ -182,13 +176,13 @@ pub(crate) fn refused(refusal: &Refusal, name: &str) -> Failure {
             &format!("the lease is free, but {waiters} clients in its queue come first; try again later"),
         ),
         Refusal::InUse { .. } => {
-            forbidden(name, "it is held or waited for, and you may only delete leases that are not")
+            forbidden(name, "it has a holder or waiters, and you may only delete leases that have neither")
         }
         Refusal::NotFound => not_found(name),
         Refusal::AlreadyExists => already_exists(name),
         Refusal::Changed { .. } | Refusal::RevisionMismatch { .. } => modified(name),
         Refusal::NamespaceFull { limit } => {
-            forbidden(name, &format!("exceeded quota: the namespace may have {limit} leases, and has as many"))
+            forbidden(name, &format!("exceeded quota: the namespace has reached its limit of {limit} leases"))
         }
         Refusal::QuotaExceeded { scope, kind, limit } => {
             let owner = match scope {
@@ -203,7 +197,7 @@ pub(crate) fn refused(refusal: &Refusal, name: &str) -> Failure {
             forbidden(name, &format!("exceeded quota: {owner} may have {limit} {things}"))
         }
         Refusal::TooManyEnded { retry_ms } => {
-            let message = "more holds of the namespace ended recently than the server can remember";
+            let message = "more grants ended recently in this namespace than the server can track";
             retried(429, Reason::TooManyRequests, message, Duration::from_millis(*retry_ms))
         }
         Refusal::Inert | Refusal::NotBootstrapped | Refusal::RequestMismatch | Refusal::QueueFull { .. } => {
@@ -214,7 +208,7 @@ pub(crate) fn refused(refusal: &Refusal, name: &str) -> Failure {
 
 /// Returns the error of a write that so many others keep from its lease that it has to be sent again.
 pub(crate) fn contended(name: &str) -> Failure {
-    let message = format!("too many clients write the lease {} at the same time; nothing was changed", quoted(name));
+    let message = format!("too many concurrent writes to the lease {}; nothing was changed", quoted(name));
     retried(429, Reason::TooManyRequests, message, RETRY_AFTER)
 }
 
@@ -246,7 +240,7 @@ impl From<StoreError> for Failure {
                 retried(504, Reason::Timeout, message, RETRY_AFTER).with("causes", cause)
             }
             StoreError::Expired { floor } => {
-                expired(format!("too old resource version: the oldest that is remembered is {floor}"))
+                expired(format!("too old resource version: the oldest available version is {floor}"))
             }
             StoreError::InvalidPageToken(message) => bad_request(format!("invalid continue token: {message}")),
         }

@@ -83,12 +83,12 @@ const API_VERSION: Field = field("apiVersion", 0, Text, Plain, "The group and th
 
 pub(crate) static LEASE: Message = Message {
     name: "Lease",
-    about: "A Lease says who may do something, and until when. The server ends it when its time is up, and refuses to give it to somebody else before.",
+    about: "A Lease says who may do something, and until when. The server enforces its expiry, and rejects attempts by other clients to take it before then.",
     fields: &[
         KIND,
         API_VERSION,
-        field("metadata", 1, One(&OBJECT_META), Required, "The name of the lease, and data about it."),
-        field("spec", 2, One(&LEASE_SPEC), Required, "The holder of the lease, and the times of its hold."),
+        field("metadata", 1, One(&OBJECT_META), Required, "The name and other metadata of the lease."),
+        field("spec", 2, One(&LEASE_SPEC), Required, "The holder, duration and timestamps of the lease."),
     ],
 };
 
@@ -102,14 +102,14 @@ pub(crate) static LEASE_SPEC: Message = Message {
             2,
             Int32,
             Optional,
-            "The time in seconds after which the lease expires, unless it is renewed. The server counts it from the moment at which a renewal arrives.",
+            "The time in seconds after which the lease expires, unless it is renewed. The server counts it from when a renewal arrives.",
         ),
         field(
             "acquireTime",
             3,
             MicroTime,
             Optional,
-            "The time at which the holder got the lease, by the holder's clock.",
+            "The time at which the holder acquired the lease, by the holder's clock.",
         ),
         field("renewTime", 4, MicroTime, Optional, "The time of the last renewal, by the holder's clock."),
         field("leaseTransitions", 5, Int32, Optional, "The number of times that the lease went to another holder."),
@@ -118,9 +118,9 @@ pub(crate) static LEASE_SPEC: Message = Message {
             6,
             Text,
             Optional,
-            "The strategy of a coordinated election. It is kept, but this server coordinates no elections.",
+            "The strategy of a coordinated election. It is stored, but this server does not coordinate elections.",
         ),
-        field("preferredHolder", 7, Text, Optional, "The holder to which the present one should give up the lease."),
+        field("preferredHolder", 7, Text, Optional, "The candidate that the current holder should yield to."),
     ],
 };
 
@@ -129,20 +129,14 @@ pub(crate) static OBJECT_META: Message = Message {
     about: "ObjectMeta is the metadata that all objects have.",
     fields: &[
         field("name", 1, Text, Plain, "The name, which is unique in its namespace and cannot be changed."),
-        field(
-            "generateName",
-            2,
-            Text,
-            Plain,
-            "The beginning of a name that the server completes, if there is no name.",
-        ),
+        field("generateName", 2, Text, Plain, "A prefix from which the server generates a name, if no name is set."),
         field("namespace", 3, Text, Plain, "The namespace."),
         field("selfLink", 4, Text, Unused, "Not used any more."),
-        field("uid", 5, Text, Plain, "The identity of this object, which no object that is created later will have."),
+        field("uid", 5, Text, Plain, "The unique identifier of this object. It is never reused."),
         field("resourceVersion", 6, Text, Plain, "The version of the object. A write that has an old version fails."),
         field("generation", 7, Int64, Unused, "Not used for leases."),
-        field("creationTimestamp", 8, Time, Plain, "The time of the creation."),
-        field("deletionTimestamp", 9, Time, Optional, "The time at which the deletion began, if finalizers delay it."),
+        field("creationTimestamp", 8, Time, Plain, "The time at which the object was created."),
+        field("deletionTimestamp", 9, Time, Optional, "The time at which deletion started, if finalizers delay it."),
         field("deletionGracePeriodSeconds", 10, Int64, Optional, "Always 0 for leases."),
         field("labels", 11, TextMap, Plain, "Keys and values by which objects are selected."),
         field("annotations", 12, TextMap, Plain, "Keys and values for any other data."),
@@ -191,8 +185,8 @@ pub(crate) static LIST_META: Message = Message {
     fields: &[
         field("selfLink", 1, Text, Unused, "Not used any more."),
         field("resourceVersion", 2, Text, Plain, "The version that the list shows. A watch can start from it."),
-        field("continue", 3, Text, Plain, "The text that a client sends back to get the next page."),
-        field("remainingItemCount", 4, Int64, Optional, "The number of objects behind this page."),
+        field("continue", 3, Text, Plain, "The token that a client sends back to get the next page."),
+        field("remainingItemCount", 4, Int64, Optional, "The number of objects after this page."),
     ],
 };
 
@@ -202,7 +196,7 @@ pub(crate) static LEASE_LIST: Message = Message {
     fields: &[
         KIND,
         API_VERSION,
-        field("metadata", 1, One(&LIST_META), Required, "Data about the list."),
+        field("metadata", 1, One(&LIST_META), Required, "The metadata of the list."),
         field("items", 2, Messages(&LEASE), Required, "The leases."),
     ],
 };
@@ -255,29 +249,29 @@ pub(crate) static NAMESPACE_LIST: Message = Message {
 
 pub(crate) static STATUS: Message = Message {
     name: "Status",
-    about: "Status is the answer to a request that returns no object.",
+    about: "Status is the response to a request that returns no object.",
     fields: &[
         KIND,
         API_VERSION,
         field("metadata", 1, One(&LIST_META), Required, "Always empty."),
         field("status", 2, Text, Plain, "Success or Failure."),
-        field("message", 3, Text, Plain, "The description for people."),
-        field("reason", 4, Text, Plain, "The reason of a failure, for programs."),
-        field("details", 5, One(&STATUS_DETAILS), Optional, "The object and the fields that the answer is about."),
+        field("message", 3, Text, Plain, "A human-readable description."),
+        field("reason", 4, Text, Plain, "The machine-readable reason for a failure."),
+        field("details", 5, One(&STATUS_DETAILS), Optional, "The object and the fields that the response is about."),
         field("code", 6, Int32, Plain, "The HTTP status."),
     ],
 };
 
 pub(crate) static STATUS_DETAILS: Message = Message {
     name: "StatusDetails",
-    about: "StatusDetails says what an answer is about.",
+    about: "StatusDetails says what a response is about.",
     fields: &[
         field("name", 1, Text, Plain, "The name of the object."),
         field("group", 2, Text, Plain, "The API group."),
         field("kind", 3, Text, Plain, "The kind or the resource."),
         field("uid", 6, Text, Plain, "The UID of the object."),
         field("causes", 4, Messages(&STATUS_CAUSE), Plain, "The fields that are wrong."),
-        field("retryAfterSeconds", 5, Int32, Plain, "The time after which to send the request again."),
+        field("retryAfterSeconds", 5, Int32, Plain, "The number of seconds to wait before retrying."),
     ],
 };
 
@@ -285,8 +279,8 @@ pub(crate) static STATUS_CAUSE: Message = Message {
     name: "StatusCause",
     about: "StatusCause says what is wrong with one field.",
     fields: &[
-        field("reason", 1, Text, Plain, "The reason, for programs."),
-        field("message", 2, Text, Plain, "The description for people."),
+        field("reason", 1, Text, Plain, "The machine-readable reason."),
+        field("message", 2, Text, Plain, "A human-readable description."),
         field("field", 3, Text, Plain, "The path of the field."),
     ],
 };
@@ -301,7 +295,7 @@ pub(crate) static DELETE_OPTIONS: Message = Message {
         field("preconditions", 2, One(&PRECONDITIONS), Optional, "Conditions for the deletion."),
         field("orphanDependents", 3, Bool, Optional, "An old form of propagationPolicy."),
         field("propagationPolicy", 4, Text, Optional, "Background, Foreground or Orphan."),
-        field("dryRun", 5, Texts, Plain, "All for a deletion that is only tried."),
+        field("dryRun", 5, Texts, Plain, "Set to All for a dry run."),
         field("ignoreStoreReadErrorWithClusterBreakingPotential", 6, Bool, Unused, "Not used."),
     ],
 };

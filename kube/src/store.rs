@@ -368,7 +368,7 @@ pub enum StoreError {
     #[error("{0}")]
     Invalid(String),
     /// The revision does not exist yet.
-    #[error("revision {asked} was asked for, and the newest is {reached}")]
+    #[error("revision {asked} was requested, but the latest is {reached}")]
     Ahead {
         /// The revision that was asked for.
         asked: u64,
@@ -376,7 +376,7 @@ pub enum StoreError {
         reached: u64,
     },
     /// The state or the changes of that time are not kept any more.
-    #[error("nothing is remembered of changes before revision {floor}")]
+    #[error("changes before revision {floor} are no longer available")]
     Expired {
         /// The oldest revision from which on changes are remembered.
         floor: u64,

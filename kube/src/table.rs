@@ -134,10 +134,10 @@ fn columns() -> Value {
         ("Holder", "string", "", 0, "The holder of the lease. It is empty if the lease is free."),
         ("Age", "string", "", 0, "The time since the lease was created."),
         ("State", "string", "", 1, "Free, Held or Expired."),
-        ("Expires-In", "string", "", 1, "The time after which the hold expires, unless it is renewed."),
-        ("Renewed", "string", "", 1, "The time since the hold began or was last renewed."),
-        ("Token", "string", "", 1, "The fencing token of the newest hold. Each hold has a larger one than all before."),
-        ("Waiters", "integer", "", 1, "The number of clients that wait for the lease in its queue."),
+        ("Expires-In", "string", "", 1, "The time until the lease expires, unless it is renewed."),
+        ("Renewed", "string", "", 1, "The time since the lease was acquired or last renewed."),
+        ("Token", "string", "", 1, "The fencing token of the latest grant. It increases with every grant."),
+        ("Waiters", "integer", "", 1, "The number of clients waiting in the lease's queue."),
     ];
     let column = |(name, kind, format, priority, description)| json!({ "name": name, "type": kind, "format": format, "description": description, "priority": priority });
     COLUMNS.into_iter().map(column).collect()

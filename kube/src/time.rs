@@ -19,7 +19,7 @@ pub(crate) fn parse(text: &str) -> Result<i64, String> {
     match text.parse::<Timestamp>() {
         Ok(time) if is_rfc_3339 => Ok(time.as_microsecond()),
         _ => Err(format!(
-            "parsing time {}: it must be a time by RFC 3339, such as 2026-01-02T15:04:05.000000Z",
+            "parsing time {}: it must be an RFC 3339 time, such as 2026-01-02T15:04:05.000000Z",
             tenure_lease::quoted(text)
         )),
     }

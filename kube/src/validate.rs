@@ -109,7 +109,7 @@ impl Causes {
             // Finalizers follow the rules for the keys of labels.
             let as_label = Labels::from([(Arc::from(finalizer.as_str().unwrap_or_default()), Arc::from(""))]);
             if check_labels(&as_label).is_err() {
-                let problem = "must be a name like that of a label, such as example.com/finalizer";
+                let problem = "must have the form of a label key, such as example.com/finalizer";
                 self.invalid(&format!("metadata.finalizers[{index}]"), finalizer, problem);
             }
         }

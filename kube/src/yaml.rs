@@ -18,7 +18,7 @@ const MAX_BYTES: usize = 256 << 10;
 /// Returns what is wrong with the text.
 pub(crate) fn read(text: &[u8]) -> Result<Value, String> {
     if text.len() > MAX_BYTES {
-        return Err(format!("yaml: the text has more than {MAX_BYTES} bytes; send JSON instead"));
+        return Err(format!("yaml: the document has more than {MAX_BYTES} bytes; send JSON instead"));
     }
     let text = std::str::from_utf8(text).map_err(|error| format!("yaml: {error}"))?;
     let first = Documents::new(text, 1, RULES).next().transpose();

@@ -87,7 +87,7 @@ impl Name {
         if state.addresses.is_empty() {
             let (kind, why) = match state.error.as_deref().filter(|_| has_ended) {
                 Some(error) => (io::ErrorKind::NotFound, error),
-                None => (io::ErrorKind::TimedOut, "the name server does not answer in time"),
+                None => (io::ErrorKind::TimedOut, "the name server did not respond in time"),
             };
             return Err(io::Error::new(kind, format!("cannot look up {}: {why}", self.host)));
         }
@@ -164,7 +164,7 @@ impl Name {
             tracing::warn!(
                 name,
                 ?known,
-                "the lookup of a name is slow: the name server has not answered within {SLOW_LOOKUP:?}"
+                "DNS lookup is slow: the name server has not responded within {SLOW_LOOKUP:?}"
             );
         }
         self.ended(number).await;
@@ -177,9 +177,9 @@ impl Name {
         };
         self.state.send_modify(|state| state.logged = health);
         if health == Health::Failing && logged != Health::Failing {
-            tracing::warn!(name, error, ?known, "the lookup of a name has failed: its known addresses stay in use");
+            tracing::warn!(name, error, ?known, "DNS lookup failed; still using the last known addresses");
         } else if health == Health::Good && logged != Health::Good {
-            tracing::info!(name, ?known, "the lookup of a name works again");
+            tracing::info!(name, ?known, "DNS lookup works again");
         }
     }
 

@@ -46,7 +46,7 @@ async fn callers_share_one_lookup_whose_late_answer_is_kept() {
     let mut changes = names.changes();
     for _ in 0..20 {
         let error = names.resolve("a:7", HASTY).await.unwrap_err();
-        assert_eq!(error.to_string(), "cannot look up a: the name server does not answer in time");
+        assert_eq!(error.to_string(), "cannot look up a: the name server did not respond in time");
     }
     server.answer(&[1, 2, 1]);
     changes.changed().await.unwrap();

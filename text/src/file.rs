@@ -111,7 +111,7 @@ fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Decoded<'static> {
 fn collect(characters: impl Iterator<Item = Option<char>>, rest: &[u8], encoding: &str) -> Decoded<'static> {
     let mut is_whole = rest.is_empty();
     let text = characters.inspect(|c| is_whole &= c.is_some()).map_while(|c| c).collect();
-    (text, (!is_whole).then(|| format!("valid {encoding}, though it begins like it; it has a broken character")))
+    (text, (!is_whole).then(|| format!("valid {encoding}, despite how it starts; it has an invalid character")))
 }
 
 fn tidy(mut text: Cow<'_, str>) -> Cow<'_, str> {

@@ -173,7 +173,7 @@ fn paths() -> Value {
             "get": operation("get", "NamespacedLease", "Read a lease", &json!([]), &[]),
             "put": operation("put", "NamespacedLease", "Replace a lease, or create it", &query(&write), &["*/*"]),
             "delete": operation("delete", "NamespacedLease", "Delete a lease", &query(&write[..1]), &["*/*"]),
-            "patch": operation("patch", "NamespacedLease", "Change a part of a lease", &query(&patch), &[
+            "patch": operation("patch", "NamespacedLease", "Partially update a lease", &query(&patch), &[
                 "application/apply-patch+yaml",
                 "application/json-patch+json",
                 "application/merge-patch+json",

@@ -76,7 +76,7 @@ fn wrong_types_get_the_errors_of_kubernetes() {
         ),
         (
             r#"{"spec":{"renewTime":"today"}}"#,
-            "parsing time \"today\": it must be a time by RFC 3339, such as 2026-01-02T15:04:05.000000Z",
+            "parsing time \"today\": it must be an RFC 3339 time, such as 2026-01-02T15:04:05.000000Z",
         ),
     ] {
         assert_eq!(refused(body, FieldValidation::Ignore), format!("{at}{reason}"));

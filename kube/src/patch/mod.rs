@@ -44,7 +44,7 @@ pub fn apply(kind: PatchKind, present: &Value, patch: &Value) -> Result<Value, F
         PatchKind::Merge => Err(malformed("a merge patch must be an object")),
         PatchKind::Strategic => strategic::apply(&LEASE, present, patch),
         PatchKind::Apply { .. } => {
-            Err(Failure::new(500, Reason::InternalError, "server-side apply was taken for a patch of another kind"))
+            Err(Failure::new(500, Reason::InternalError, "server-side apply was handled as a different patch type"))
         }
     }
 }

@@ -131,7 +131,7 @@ fn merge_owners(message: &'static Message, present: Vec<Value>, patch: Vec<Value
         let uid = uid(owner)?;
         // Merging thousands of times into one large owner would take seconds.
         if !seen.insert(uid) {
-            return Err(bad_request(format!("the patch has the owner with the uid {} twice", quoted(uid))));
+            return Err(bad_request(format!("the patch lists the owner with uid {} twice", quoted(uid))));
         }
         let present = object(owners.remove(uid));
         let merged = merge_objects(Some(message), present, object(Some(owner.clone())))?;

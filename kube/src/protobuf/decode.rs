@@ -15,7 +15,7 @@ use crate::{
 /// # Errors
 /// Returns what is wrong with the bytes.
 pub fn decode(body: &[u8]) -> Result<Value, String> {
-    let envelope = body.strip_prefix(MAGIC).ok_or("the body does not begin like a protobuf message of Kubernetes")?;
+    let envelope = body.strip_prefix(MAGIC).ok_or("the body does not start with the Kubernetes protobuf prefix")?;
     let (mut kind, mut version, mut raw) = ("", "", &[][..]);
     for field in fields(envelope) {
         match field? {
@@ -30,7 +30,7 @@ pub fn decode(body: &[u8]) -> Result<Value, String> {
             }
             (2, Content::Bytes(bytes)) => raw = bytes,
             (3, Content::Bytes(encoding)) if !encoding.is_empty() => {
-                return Err("the content of the message has an encoding".to_owned());
+                return Err("the message has a content encoding, which is not supported".to_owned());
             }
             _ => {}
         }
@@ -78,7 +78,7 @@ fn fields(mut bytes: &[u8]) -> impl Iterator<Item = Result<(u32, Content<'_>), S
         if field.is_none() {
             bytes = &[];
         }
-        Some(field.ok_or_else(|| "proto: the message is cut off or damaged".to_owned()))
+        Some(field.ok_or_else(|| "proto: the message is truncated or corrupt".to_owned()))
     })
 }
 
@@ -105,7 +105,7 @@ fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<(u32, Content<'a>)> {
 }
 
 fn text(bytes: &[u8]) -> Result<&str, String> {
-    std::str::from_utf8(bytes).map_err(|_| "proto: a text is not UTF-8".to_owned())
+    std::str::from_utf8(bytes).map_err(|_| "proto: a string is not valid UTF-8".to_owned())
 }
 
 fn read_fields(

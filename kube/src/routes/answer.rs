@@ -22,8 +22,9 @@ use crate::{
 const GZIP_BYTES: usize = 128 << 10;
 
 /// The warning for a release that may be late. It is no error, because client-go would send it again and again.
-const NOT_RELEASED: &str = "this release names no holder and may come from a former one, so the hold ends at its \
-    deadline unless it is renewed; to end it now, clear only holderIdentity, in a write with the resourceVersion";
+const NOT_RELEASED: &str = "this release names no holder and may come from a former holder, so ownership ends at \
+    the deadline unless the lease is renewed; to end it now, clear only holderIdentity, in a write with the \
+    resourceVersion";
 
 /// An answer before it is encoded.
 pub(super) struct Answer {

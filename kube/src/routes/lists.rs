@@ -171,7 +171,7 @@ pub(super) async fn answer<S: Store>(
             }
             Some(_) if limit.is_none() => {
                 return Err(errors::too_large(
-                    "the list is too long for protobuf: ask for application/json, or for pages",
+                    "the list is too long for protobuf: request application/json, or use pagination",
                 ));
             }
             Some(rest) => {

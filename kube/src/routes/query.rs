@@ -53,7 +53,7 @@ impl Query {
     /// Returns the number in a parameter.
     fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
         let Some(value) = self.get(name) else { return Ok(None) };
-        let invalid = |_| Failure::new(400, Reason::BadRequest, format!("{name}: \"{value}\" is no number"));
+        let invalid = |_| Failure::new(400, Reason::BadRequest, format!("{name}: \"{value}\" is not a number"));
         value.parse().map(Some).map_err(invalid)
     }
 

@@ -54,7 +54,7 @@ impl<S: Store> Call<S> {
             return Ok(json!({ "allowed": true }));
         }
         if !resource {
-            return Ok(json!({ "allowed": false, "reason": "this server has leases and nothing else" }));
+            return Ok(json!({ "allowed": false, "reason": "this server only serves leases" }));
         }
         let wanted = text("verb").unwrap_or_default();
         let mut reason = format!("there is no verb {wanted:?} for leases");
@@ -96,7 +96,7 @@ impl<S: Store> Call<S> {
             "incomplete": !is_complete,
         });
         if !is_complete {
-            status["evaluationError"] = "rights for leases with certain names are not listed".into();
+            status["evaluationError"] = "permissions that are limited to specific lease names are not listed".into();
         }
         status
     }

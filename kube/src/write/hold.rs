@@ -46,8 +46,8 @@ pub(super) fn change(present: Option<(&Lease, &Value)>, after: &Value, now: Leas
         && holder.is_empty()
         && only_renews(before, after)
     {
-        let how = if lease.state == LeaseState::Free { "ended" } else { "expired" };
-        let why = format!("the hold has {how}; set holderIdentity to take the lease anew");
+        let how = if lease.state == LeaseState::Free { "is no longer held" } else { "has expired" };
+        let why = format!("the lease {how}; set holderIdentity to acquire it again");
         return Err(errors::conflict(&lease.name, &why));
     }
     let is_wanted = present.is_none() || ["holderIdentity", "acquireTime", "renewTime"].into_iter().any(changed);
@@ -226,8 +226,8 @@ mod tests {
             assert_eq!((refused.code, refused.reason), (409, Some(crate::Reason::Conflict)));
             assert_eq!(
                 refused.message,
-                "Operation cannot be fulfilled on leases.coordination.k8s.io \"job\": the lease is held by \"a\", whose \
-                 hold lasts for another 12 s unless it is renewed; try again after that"
+                "Operation cannot be fulfilled on leases.coordination.k8s.io \"job\": the lease is held by \"a\", \
+                 and expires in 12 s unless it is renewed; try again after that"
             );
         }
     }

@@ -83,5 +83,5 @@ async fn renewal_by_a_patch_never_succeeds_on_a_lease_that_stays_free() {
     revoke(&client, "default").await;
     let renewal = r#"{"spec":{"renewTime":"2026-12-01T00:01:00.000000Z"}}"#;
     let refused = client.expect(409, &format!("PATCH leases/node-1{MERGE}"), renewal).await;
-    assert!(refused["message"].as_str().is_some_and(|text| text.contains("the hold has ended")), "{refused}");
+    assert!(refused["message"].as_str().is_some_and(|text| text.contains("is no longer held")), "{refused}");
 }

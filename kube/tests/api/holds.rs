@@ -25,9 +25,7 @@ async fn live_lease_cannot_be_taken_over_by_any_kind_of_write() {
     let client = Client::new();
     let created = client.expect(201, "POST leases", ELECTION).await;
     client.table.advance(Duration::from_secs(5));
-    let held = conflict(
-        "the lease is held by \"a\", whose hold lasts for another 11 s unless it is renewed; try again after that",
-    );
+    let held = conflict("the lease is held by \"a\", and expires in 11 s unless it is renewed; try again after that");
     let mut taken = created.clone();
     taken["spec"]["holderIdentity"] = "b".into();
     let (put, take) = (taken.to_string(), r#"{"spec":{"holderIdentity":"b"}}"#);

@@ -113,6 +113,6 @@ mod tests {
     fn aliases_of_all_documents_count_together() {
         let document = "---\na: &a [1, 2, 3]\nb: *a\n";
         assert_eq!(taken(&document.repeat(2)), Ok(0));
-        assert!(taken(&document.repeat(3)).unwrap_err().message.contains("repeat more than 20 values"));
+        assert!(taken(&document.repeat(3)).unwrap_err().message.contains("expand to over 20 values"));
     }
 }

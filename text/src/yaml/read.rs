@@ -156,7 +156,7 @@ impl<'a, I: Input> Documents<'a, I> {
         let exceeded = if self.size.values > max_values {
             format!("the document has more than {max_values} values")
         } else if self.size.bytes > max_bytes {
-            format!("the texts of the document have more than {max_bytes} bytes")
+            format!("the strings in the document total more than {max_bytes} bytes")
         } else {
             return Ok(());
         };
@@ -172,7 +172,7 @@ impl<'a, I: Input> Documents<'a, I> {
             return Ok(());
         }
         let bound = format!("{max_values} values or {} MiB", max_bytes >> 20);
-        Err(Error::at(line, format!("the aliases of this file repeat more than {bound}: use fewer, or split the file")))
+        Err(Error::at(line, format!("the aliases of this file expand to over {bound}: use fewer, or split the file")))
     }
 
     /// Returns the error of a tag, unless the rules ignore it.
@@ -196,7 +196,7 @@ impl<'a, I: Input> Documents<'a, I> {
                 Err(error) => (anchor, self.unless_ignored(Err(error)).map(|()| Value::Text(text.into_owned()))?),
             },
             Event::Alias(anchor) => {
-                let incomplete = || Error::at(line, "an alias names an anchor that is not complete yet");
+                let incomplete = || Error::at(line, "an alias refers to an anchor that is not complete yet");
                 self.count_copy(self.anchors.get(&anchor).ok_or_else(incomplete)?.1, line)?;
                 return Ok(Node { line, value: self.anchors[&anchor].0.value.clone() });
             }
@@ -264,7 +264,7 @@ impl<'a, I: Input> Documents<'a, I> {
             let key = Key { line: key.line, text: key_text(&key)? };
             if let Some(first) = lines_of_keys.insert(key.text.clone(), key.line) {
                 let shown: String = key.text.chars().take(MAX_QUOTED_CHARS).collect();
-                return Err(Error::at(key.line, format!("the key {shown:?} is there twice, first in line {first}")));
+                return Err(Error::at(key.line, format!("the key {shown:?} appears twice, first on line {first}")));
             }
             pairs.push((key, value));
         }
@@ -308,7 +308,7 @@ fn only(tag: Option<&Tag>, kind: &str, line: usize) -> Result<(), Error> {
     match tag {
         None => Ok(()),
         Some(tag) if tag.is_yaml_core_schema() && tag.suffix == kind => Ok(()),
-        Some(tag) => Err(Error::at(line, format!("the YAML tag {}{} is not known here", tag.handle, tag.suffix))),
+        Some(tag) => Err(Error::at(line, format!("the YAML tag {}{} is not supported here", tag.handle, tag.suffix))),
     }
 }
 
@@ -330,7 +330,7 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>, line: usize) -> Res
         #[expect(clippy::cast_precision_loss, reason = "the tag asks for it")]
         ("float", Value::Int(number)) => Ok(Value::Float(*number as f64)),
         ("null" | "bool" | "int" | "float", _) => {
-            Err(Error::at(line, format!("{text:?} has the tag !!{}, but another type", tag.suffix)))
+            Err(Error::at(line, format!("{text:?} has the tag !!{}, but is of a different type", tag.suffix)))
         }
         _ => only(Some(tag), "", line).map(|()| value),
     }
@@ -409,13 +409,13 @@ mod tests {
 
     #[test]
     fn unknown_tag_is_an_error_unless_the_rules_ignore_it() {
-        assert!(wrong("a: !Ref x").message.contains("!Ref is not known"));
+        assert!(wrong("a: !Ref x").message.contains("!Ref is not supported"));
         let mut lenient = Documents::new("!list [!Ref 5, !!int 5]", 1, Rules { ignores_tags: true, ..RULES });
         assert_eq!(serde_json::Value::from(lenient.next().unwrap().unwrap()), serde_json::json!(["5", 5]));
     }
 
     #[test]
     fn an_error_about_a_duplicate_key_names_both_lines() {
-        assert_eq!(wrong("a: 1\nb: 2\na: 3\n"), Error::at(3, "the key \"a\" is there twice, first in line 1"));
+        assert_eq!(wrong("a: 1\nb: 2\na: 3\n"), Error::at(3, "the key \"a\" appears twice, first on line 1"));
     }
 }
