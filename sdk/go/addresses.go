@@ -90,7 +90,7 @@ func (a *addresses) get(ctx context.Context, left time.Duration) ([]netip.Addr, 
 	} else if a.failure != nil {
 		return nil, a.failure
 	}
-	return nil, fmt.Errorf("the name server has not answered for %s yet", a.host)
+	return nil, fmt.Errorf("the name server has not responded for %s yet", a.host)
 }
 
 func (a *addresses) list() []netip.Addr {

@@ -20,7 +20,7 @@ func (o LeaseOptions) checkShare() error {
 	case o.Limit != 0 && o.Shared:
 		return errorf(Misuse, "Shared and Limit exclude each other, because readers have no limit: leave one out")
 	case o.Weight != 0 && o.Limit == 0:
-		return errorf(Misuse, "Weight is a part of Limit: set Limit, or leave Weight out")
+		return errorf(Misuse, "Weight requires Limit: set Limit, or leave Weight out")
 	case o.Weight < 0 || o.Weight > o.Limit:
 		return errorf(Misuse, "Weight is %d, but must be from 1 to Limit, which is %d", o.Weight, o.Limit)
 	case o.hasShare() && o.Reclaim:

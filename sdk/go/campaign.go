@@ -57,7 +57,7 @@ func (e *Election) campaign(
 		if !failure.temporary() && !(failure.Status == "UNAUTHENTICATED" && isPatient) {
 			return nil, err
 		}
-		e.client.transport.warnings.warn("a candidate cannot campaign, and goes on trying", err)
+		e.client.transport.warnings.warn("a candidate cannot campaign; retrying", err)
 		sleep(ctx, campaignRetryDelay)
 	}
 }

@@ -22,9 +22,9 @@ const warningInterval = 30 * time.Second
 const tlsAlert = 0x15
 
 const (
-	wrongPort = "this port does not serve the HTTP API: name the port listen.kube of a replica, by default 7403"
-	needsTLS  = "this port needs TLS: begin the URL with https://, and set CAFile or TENURE_CA"
-	lacksTLS  = "this port does not speak TLS: begin the URL with http://, or name another port"
+	wrongPort = "this port does not serve the HTTP API: use a replica's listen.kube port, by default 7403"
+	needsTLS  = "this port needs TLS: start the URL with https://, and set CAFile or TENURE_CA"
+	lacksTLS  = "this port does not speak TLS: start the URL with http://, or use another port"
 )
 
 // mismatch is a failure that lasts until somebody changes a setting, here or at the replica. The request has then not
@@ -55,7 +55,7 @@ func explainTLS(err error) error {
 	var alert *net.OpError
 	switch {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return &mismatch{"the replica's certificate is from another authority, so check CAFile or TENURE_CA", err}
+		return &mismatch{"the replica's certificate is from another CA, so check CAFile or TENURE_CA", err}
 	case errors.As(err, new(x509.HostnameError)):
 		return &mismatch{"the replica's certificate is for another host, so check the URL", err}
 	case errors.As(err, new(*tls.CertificateVerificationError)):
@@ -63,7 +63,7 @@ func explainTLS(err error) error {
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return &mismatch{lacksTLS, nil}
 	case errors.As(err, &alert) && alert.Op == "remote error" && strings.Contains(err.Error(), "certificate"):
-		return &mismatch{"the replica refuses this client's certificate, so check CertFile and the port", err}
+		return &mismatch{"the replica rejects this client's certificate, so check CertFile and the port", err}
 	}
 	return err
 }

@@ -115,7 +115,7 @@ func (t *transport) dial(used *route, e *endpoint, host, port string) (net.Conn,
 	}
 	config, err := t.files.load()
 	if err != nil {
-		t.warnings.warn("the last good files for TLS stay in use", err)
+		t.warnings.warn("the last good TLS files stay in use", err)
 	}
 	config.ServerName = cmp.Or(config.ServerName, host)
 	secured := tls.Client(conn, config)
@@ -172,7 +172,7 @@ func (e *endpoint) connect(ctx context.Context, port string, left time.Duration)
 // silence returns the cause of an attempt that has timed out before it had a connection.
 func (e *endpoint) silence() error {
 	if e.addresses.count() == 0 {
-		return errors.New("the name server did not answer in time")
+		return errors.New("the name server did not respond in time")
 	}
 	return errSilent
 }

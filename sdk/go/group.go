@@ -194,7 +194,7 @@ func (g *ShardGroup) claim(batch []offer) {
 	renewal.request = func() (string, object) { sent = now(); return request() }
 	renewal.attemptTimeout = terms.claimTimeout()
 	if err := g.client.transport.run(g.active, renewal); details(err).temporary() {
-		g.client.transport.warnings.warn("a worker cannot claim its shards, so they are granted anew", err)
+		g.client.transport.warnings.warn("a worker cannot claim its shards, so they are granted again", err)
 	} else if err != nil {
 		g.stop(err)
 	}

@@ -252,7 +252,7 @@ func (g *guardConn) noteStatus(conn *net.UnixConn, line []byte) {
 	if g.isGuarded.Store(*status.Guarded); *status.Guarded {
 		g.hasWarned = false
 	} else {
-		g.warn("the guard refuses this process, so ", status.Reason)
+		g.warn("the guard rejects this process, so ", status.Reason)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // errAlreadyDone ends a request whose due time is completed.
-var errAlreadyDone = errors.New("tenure: the run is done already")
+var errAlreadyDone = errors.New("tenure: the run is already done")
 
 // OnceOptions has the settings of a run. Its zero value is valid.
 type OnceOptions struct {

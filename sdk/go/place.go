@@ -35,7 +35,7 @@ func (p *place) follow(ctx context.Context, offers chan<- offer) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case p.hasJoined && details(err).temporary():
-			p.client.transport.warnings.warn("a worker cannot reach its group, and goes on trying", err)
+			p.client.transport.warnings.warn("a worker cannot reach its group; retrying", err)
 		case err != nil:
 			return err
 		default:
@@ -65,7 +65,7 @@ func (p *place) listen(ctx context.Context, offers chan<- offer) (last *message,
 			last = m
 			return true, nil
 		} else if m.Queued == nil && m.Offered == nil {
-			return false, errorf(OutcomeUnknown, "the answer is neither a place nor an offer")
+			return false, errorf(OutcomeUnknown, "the response is neither a queue position nor an offer")
 		}
 		if !p.hasJoined {
 			p.hasJoined = true
@@ -94,15 +94,15 @@ func (p *place) pass(shards []wireLease, offers chan<- offer) {
 func (p *place) checkEnd(last *message) error {
 	// The request names no wait, so a replica that ignores the shards grants or denies the lease at once.
 	if last.Granted != nil || last.Denied != nil && !p.hasJoined {
-		return errorf(Refused, "the answer ignores the shards, so the request is given up: %s", tooOld)
+		return errorf(Refused, "the response ignores the shards, so the request is given up: %s", tooOld)
 	} else if last.Denied != nil || last.Ended.Reason == "DETACHED" || last.Ended.Reason == "UNCLAIMED" {
 		return nil
 	}
-	why := "the cluster has ended it"
+	why := "the cluster removed it"
 	if last.Ended.Reason == "RECLAIMED" {
 		why = "another process has joined with this holder name"
 	}
-	failure := errorf(Refused, "%q has lost its place in the group %s: %s", p.options.Holder, p.name, why)
+	failure := errorf(Refused, "%q is no longer in the group %s: %s", p.options.Holder, p.name, why)
 	failure.Reason = last.Ended.Reason
 	return failure
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // errOvertaken ends the attempts of a call that another attempt has won. It says nothing about their replicas.
-var errOvertaken = errors.New("another attempt was answered first")
+var errOvertaken = errors.New("another attempt got a response first")
 
 // renewal is a hedged request for a batch of holds. docs/sdks.md has the rule, which all SDKs share.
 type renewal struct {

@@ -47,7 +47,7 @@ func (e *Election) RunUntil(
 	if err != nil {
 		return err
 	} else if !e.tracker.beginRun() {
-		return errorf(Misuse, "RunUntil is already running on the election %q: make one Election per candidate", e.name)
+		return errorf(Misuse, "RunUntil is already running on the election %q: create one Election per candidate", e.name)
 	}
 	defer e.tracker.endRun()
 	if ctx.Err() != nil || e.client.open.Err() != nil {

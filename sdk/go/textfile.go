@@ -37,7 +37,7 @@ func readText(option, path string) (string, error) {
 	} else if err != nil {
 		return "", fmt.Errorf("%s cannot be read: %w", option, err)
 	} else if len(content) > maxFileBytes {
-		return "", fmt.Errorf("%s %s has more than %d MiB: name another file", option, path, maxFileBytes>>20)
+		return "", fmt.Errorf("%s %s has more than %d MiB: use another file", option, path, maxFileBytes>>20)
 	}
 	// The command copy of Windows ends a file with Ctrl-Z.
 	return strings.TrimRight(strings.ReplaceAll(decode(content), "\ufeff", ""), "\x1a"), nil

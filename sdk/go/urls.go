@@ -32,7 +32,7 @@ func (c Config) urls(hasCredentials bool, warnings *warnings) (all []url.URL, er
 		if !ok {
 			return nil, errorf(Misuse, "the URL %s must have the form http://host:port or https://host:port", shown)
 		} else if hasCredentials && address.Scheme != "https" {
-			return nil, errorf(Misuse, "tokens and certificates need TLS: begin the URL %s with https://", shown)
+			return nil, errorf(Misuse, "tokens and certificates need TLS: start the URL %s with https://", shown)
 		}
 		all = append(all, address)
 	}

@@ -4,11 +4,11 @@
 const TLS_ALERT = [0x15, 0x03];
 /** The type of the frame with which an HTTP/2 server begins. It follows three bytes of length. */
 const HTTP2_SETTINGS = 4;
-export const PORT_ADVICE = 'name the port of the HTTP API, which is 7403 by default';
+export const PORT_ADVICE = 'use the port of the HTTP API, which is 7403 by default';
 
 /** @type {[RegExp, string][]} The codes of Node.js that mean a wrong setting. The server has then taken no request. */
 const WRONG_SETTINGS = [
-  [/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/, 'this port does not use TLS: begin the URL with http://'],
+  [/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/, 'this port does not use TLS: start the URL with http://'],
   [/NO_APPLICATION_PROTOCOL/, `this port speaks another protocol: ${PORT_ADVICE}`],
   [/ALERT_CERTIFICATE_REQUIRED/, `this port needs a certificate: set certFile and keyFile, or ${PORT_ADVICE}`],
   [/ALERT_CERTIFICATE_EXPIRED/, 'the server says that the certificate of this client has expired: renew certFile'],
@@ -20,7 +20,7 @@ const WRONG_SETTINGS = [
   [/^CERT_(HAS_EXPIRED|NOT_YET_VALID)/, "the server's certificate is not valid now, if this machine's clock is right"],
   [
     /^UNABLE_TO_(GET_ISSUER|VERIFY)|SELF_SIGNED|^CERT_|^INVALID_(CA|PURPOSE)/,
-    "the server's certificate is not signed by a known authority: set caFile or TENURE_CA to that of the cluster",
+    "the server's certificate is not signed by a known CA: set caFile or TENURE_CA to the cluster's CA",
   ],
 ];
 
@@ -41,7 +41,7 @@ const WRONG_SETTINGS = [
 export function wrongSetting({ message, code = '', reason, rawPacket }) {
   if (code === 'HPE_INVALID_CONSTANT' && rawPacket) {
     if (TLS_ALERT.every((byte, at) => rawPacket[at] === byte)) {
-      return 'this port needs TLS: begin the URL with https://, and set caFile or TENURE_CA';
+      return 'this port needs TLS: start the URL with https://, and set caFile or TENURE_CA';
     }
     if (rawPacket[0] === 0 && rawPacket[3] === HTTP2_SETTINGS) return `this port speaks gRPC: ${PORT_ADVICE}`;
   }
@@ -68,7 +68,7 @@ export function isAboutOwnCertificate({ message, code }) {
 export function describe({ message, code = '', errors }) {
   if (errors) return errors.map(describe).join(', ');
   if (code === 'ECONNREFUSED') return `the connection was refused, so nothing listens at this port (${message})`;
-  if (message === 'socket hang up') return `the connection was closed unanswered; if all are, ${PORT_ADVICE}`;
-  if (code.startsWith('HPE_')) return `the answer is not HTTP: ${PORT_ADVICE} (${message})`;
+  if (message === 'socket hang up') return `the connection closed without a response; if it persists, ${PORT_ADVICE}`;
+  if (code.startsWith('HPE_')) return `the response is not HTTP: ${PORT_ADVICE} (${message})`;
   return message || code;
 }

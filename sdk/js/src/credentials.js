@@ -58,7 +58,7 @@ export class Certificates {
     try {
       this.#context = this.#load();
     } catch (error) {
-      const message = `${Object(error).message}; the client goes on with the files as they were before`;
+      const message = `${Object(error).message}; the client keeps using the previous files`;
       const tell = () => versions === this.#presentVersions() && warn(message);
       this.#warning = Object(setTimeout(tell, REPLACEMENT_TIME_MS)).unref();
     }
@@ -78,7 +78,7 @@ export class Certificates {
     const key = this.#key ? keyIn(this.#key, this.#key.read()) : keyIn(this.#cert, bytes);
     // OpenSSL takes a key of another type than the certificate's, and then shows no certificate.
     if (!new X509Certificate(cert).checkPrivateKey(key)) {
-      throw new Error(`the key in ${(this.#key ?? this.#cert).name} is not that of ${this.#cert.name}`);
+      throw new Error(`the key in ${(this.#key ?? this.#cert).name} does not match ${this.#cert.name}`);
     }
     return createSecureContext({ ca, cert, key: key.export({ type: 'pkcs8', format: 'pem' }) });
   }
@@ -115,7 +115,7 @@ function keyIn(file, bytes) {
   try {
     return createPrivateKey(block.pem);
   } catch {
-    throw new Error(`the key in ${file.name} is damaged, or is none of PKCS #1, SEC 1 and PKCS #8`);
+    throw new Error(`the key in ${file.name} is damaged, or is not in PKCS #1, SEC 1 or PKCS #8 format`);
   }
 }
 
@@ -139,7 +139,7 @@ export function tokenSource(bearerToken, tokenFile) {
       [token, failure] = [(file.version() && read()) || token, ''];
     } catch (error) {
       const { message } = Object(error);
-      if (message !== failure) warn(`${message}; the client goes on with the last token`);
+      if (message !== failure) warn(`${message}; the client keeps using the last token`);
       failure = message;
     }
     return token;

@@ -172,7 +172,7 @@ export class Guard {
       if (typeof guarded !== 'boolean') continue;
       this.isGuarded = guarded;
       if (guarded) this.#hasWarned = false;
-      else this.#warn('refuses this process', typeof reason === 'string' ? reason : '');
+      else this.#warn('rejects this process', typeof reason === 'string' ? reason : '');
     }
   }
 

@@ -109,12 +109,13 @@ export class Place {
   #end({ granted, denied, ended }) {
     // The request names no wait, so a replica that ignores the shards grants or denies the lease at once.
     if (granted || (denied && !this.#hasJoined)) {
-      throw new TenureError('refused', `the answer ignores the shards, so the request is given up: ${TOO_OLD}`);
+      throw new TenureError('refused', `the response ignores the shards, so the request is given up: ${TOO_OLD}`);
     }
     if (ended && !['DETACHED', 'UNCLAIMED'].includes(ended.reason)) {
       const { reason } = ended;
-      const why = reason === 'RECLAIMED' ? 'another process has joined with this holder name' : 'the cluster ended it';
-      const message = `"${this.#body.holder}" has lost its place in the group ${this.#target.name}: ${why}`;
+      const why =
+        reason === 'RECLAIMED' ? 'another process has joined with this holder name' : 'the cluster removed it';
+      const message = `"${this.#body.holder}" is no longer in the group ${this.#target.name}: ${why}`;
       throw Object.assign(new TenureError('refused', message), { reason });
     }
     this.#known.clear();
@@ -123,5 +124,7 @@ export class Place {
 
 /** @param {Answer} answer */
 function check({ granted, queued, denied, ended, offered }) {
-  if (!(granted || queued || denied || ended || offered)) throw new Error('the answer is neither a place nor an offer');
+  if (!(granted || queued || denied || ended || offered)) {
+    throw new Error('the response is neither a queue position nor an offer');
+  }
 }

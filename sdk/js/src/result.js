@@ -23,7 +23,7 @@ export function checkResult(result) {
   if (typeof failed !== 'boolean' || typeof message !== 'string') {
     throw misuse("a result must be like { failed: false } or { failed: true, code: 1, message: 'disk full' }");
   }
-  if (typeof code !== 'number' || code !== (code | 0)) throw misuse('code must be a whole number of 32 bits');
+  if (typeof code !== 'number' || code !== (code | 0)) throw misuse('code must be a 32-bit integer');
   // The way through UTF-8 replaces the half of a surrogate pair.
   return { failed, code, message: Buffer.from(message.slice(0, MAX_MESSAGE_LENGTH)).toString() };
 }

@@ -29,7 +29,7 @@ const OBSERVE_RETRY_DELAY_MS = 500;
  */
 export async function runUntil(parts, signal, work, options) {
   const { name, candidate } = parts;
-  if (candidate.isRunning) throw misuse('runUntil is running already: make another election for a second candidate');
+  if (candidate.isRunning) throw misuse('runUntil is already running: create another election for a second candidate');
   if (signal.aborted || parts.closed.aborted) return;
   const shutdown = link(signal, parts.closed);
   const ended = new AbortController();
@@ -95,7 +95,7 @@ async function campaign({ candidate, acquire }, shutdown, health) {
  */
 async function callOnStopped(name, onStopped, limitMs) {
   const late = new AbortController();
-  const timer = setTimeout(() => late.abort(new Error(`it takes longer than ${Math.round(limitMs)} ms`)), limitMs);
+  const timer = setTimeout(() => late.abort(new Error(`it took longer than ${Math.round(limitMs)} ms`)), limitMs);
   await unlessAborted(callBack(name, 'onStopped', onStopped), late.signal).catch((/** @type {unknown} */ error) => {
     warn(`onStopped of ${quoted(name)} is not awaited any longer: ${described(error)}`);
   });

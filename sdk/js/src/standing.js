@@ -25,7 +25,7 @@ export const delayOf = (ms) => (typeof ms === 'number' ? seconds(Math.floor(ms))
  */
 export function standingOf({ limit, weight, shared, reclaim, priority, preemptAfterMs, drainMs }) {
   if (limit && shared) throw misuse('shared and limit exclude each other, as readers have no limit: leave one out');
-  if (weight && !limit) throw misuse('weight is a part of limit: set limit, or leave weight out');
+  if (weight && !limit) throw misuse('weight requires limit: set limit, or leave weight out');
   if (weight && limit && weight > limit) throw misuse('weight must not be above limit');
   if ((limit || shared) && reclaim) {
     throw misuse('reclaim excludes limit and shared, as a name may hold several subleases');

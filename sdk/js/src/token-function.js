@@ -59,7 +59,7 @@ export class TokenFunction {
       this.#failure = '';
     } catch (error) {
       const failure = `the function bearerToken has failed: ${described(error)}`;
-      if (this.#token && failure !== this.#failure) warn(`${failure}; the client goes on with the last token`);
+      if (this.#token && failure !== this.#failure) warn(`${failure}; the client keeps using the last token`);
       this.#failure = failure;
     }
   }

@@ -44,7 +44,7 @@ def test_it_leads_again_after_a_loss_and_a_yield_and_reports_each_term(client, p
         term = terms.get(timeout=TIMEOUT)
         assert election.is_leader and election.status().token == term.token == election.leader().token
         until(lambda token=term.token: leaders and leaders[-1].token == token)
-        with pytest.raises(tenure.Misuse, match="running already"):
+        with pytest.raises(tenure.Misuse, match="already running"):
             election.run_until(shutdown, work)
         disturb("a")
     assert running.result(TIMEOUT) is None

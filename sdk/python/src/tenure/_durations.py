@@ -39,7 +39,7 @@ def seconds(option: str, value: Any) -> float:
         except ValueError as error:
             raise Misuse(f"{option} cannot be {value[:60]!a}: {error}") from None
     if isinstance(value, bool) or not hasattr(value, "__float__") or math.isnan(value):
-        raise Misuse(f'{option} must be a number of seconds, a timedelta or a text such as "15s", not {value!r}')
+        raise Misuse(f'{option} must be a number of seconds, a timedelta or a string such as "15s", not {value!r}')
     return float(value)
 
 

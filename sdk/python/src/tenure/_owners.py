@@ -83,7 +83,7 @@ class Owned(Generic[L]):
         as_loss = is_foreign and has_failed and lease.valid
         if as_loss:
             log.warning(
-                "A thread or task whose acquire has failed releases %s, which another one holds and now loses. "
+                "A thread or task whose acquire has failed is releasing %s, so its current holder loses it. "
                 "Release only after an acquire that has returned a lease.",
                 lease.name,
             )

@@ -41,7 +41,7 @@ class BaseShardGroup(Generic[L]):
         limit = optional_seconds("timeout", timeout)
         left = math.inf if limit is None else limit - clock.since(begun)
         if left <= 0:
-            raise TimeoutError(f"no shard of {self.name} has come within {limit} s")
+            raise TimeoutError(f"no shard of {self.name} was granted within {limit} s")
         return left
 
     def _leave(self) -> Job[None]:
@@ -71,7 +71,7 @@ class BaseRun(BaseLease):
         """Sets the due time of the run that follows. The completion sends it, so that the job can be overdue."""
         next_due = runs.due_time_of(due)
         if next_due <= self.due_time:
-            raise Misuse(f"the next due time {next_due} must be after that of this run, which is {self.due_time}")
+            raise Misuse(f"the next due time {next_due} must be later than this run's, which is {self.due_time}")
         # A run that is completed already needs another completion to send it.
         self._hold.next_run, self._hold.is_done = NextRun(next_due), False
 

@@ -96,7 +96,7 @@ class Addresses:
                 timeout = next_address_delay(lease_left) if untried else CONNECT_TIMEOUT
                 done, _ = await asyncio.wait(attempts, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
                 if not (done or untried):
-                    raise TimeoutError(f"no connection was made within {CONNECT_TIMEOUT:g} s")
+                    raise TimeoutError(f"could not connect within {CONNECT_TIMEOUT:g} s")
                 for task in done:
                     if not (failure := task.exception()):
                         return attempts.pop(task)

@@ -66,7 +66,7 @@ def successor_field(successor: object) -> Json:
     if successor is None or successor == "":
         return {}
     if not isinstance(successor, str) or len(successor.encode()) > MAX_HOLDER_BYTES:
-        raise Misuse(f"successor must be the name of a holder, which is a text of at most {MAX_HOLDER_BYTES} bytes")
+        raise Misuse(f"successor must be a holder name: a string of at most {MAX_HOLDER_BYTES} bytes")
     return {"successor": successor}
 
 
@@ -81,7 +81,7 @@ def _share(options: Mapping[str, Any]) -> Share | None:
     limit, weight = (_whole(option, options.get(option), 1, MAX_LIMIT) for option in ("limit", "weight"))
     shared = options.get("shared")
     if shared is not None and not isinstance(shared, bool):
-        raise Misuse(f"shared must be True or False, not {shared!r}; a number of holders is a limit")
+        raise Misuse(f"shared must be True or False, not {shared!r}; to set the number of holders, use limit")
     if shared and limit:
         raise Misuse("shared excludes limit, because any number of readers may hold a lease; leave one of them out")
     if weight and not limit:

@@ -58,7 +58,7 @@ def read(option: str, path: Source) -> bytes:
             return content
         cause = f"it has more than {MAX_BYTES >> 20} MiB"
     # The error of the system has the path, so it must not become the context of this one.
-    raise Unusable(f"{describe(option, path)} cannot be read: {cause}; give the path of a file, and not its content")
+    raise Unusable(f"{describe(option, path)} cannot be read: {cause}; pass the path of a file, not its content")
 
 
 def text(content: bytes) -> str:

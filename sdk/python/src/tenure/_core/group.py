@@ -38,7 +38,7 @@ def worker_spec(namespace: str, name: str, count: object, options: LeaseOptions)
     refuse_share(options, "a shard")
     for option in "priority", "preempt_after", "on_queued":
         if options.get(option) is not None:
-            raise Misuse(f"all workers of a group have the same rank; leave {option} out")
+            raise Misuse(f"all workers of a group have the same priority; leave {option} out")
     spec = Spec(namespace, name, options).of_kind("worker")
     # The shards of a worker that reclaims must outlast its restart.
     return spec.but({"guarded": False}) if options.get("reclaim") else spec
@@ -156,11 +156,11 @@ class Group:
         if "denied" in message:
             return
         if reason == "RECLAIMED":
-            advice = f"give each worker of {name} its own holder, and not {self.holder}"
+            advice = f"give each worker of {name} its own holder name instead of {self.holder}"
             raise Refused(f"another process has joined with this holder name; {advice} ({reason})", reason)
         if reason not in ("DETACHED", "UNCLAIMED"):
-            raise Refused(f"the place of this worker in {name} has ended; join again ({reason})", reason)
-        self.session.warn("This worker has lost its place in %s, and joins again (%s).", name, reason)
+            raise Refused(f"this worker is no longer in the group {name}; join again ({reason})", reason)
+        self.session.warn("This worker is no longer in the group %s, and is rejoining (%s).", name, reason)
 
     async def _claim(self, shards: list[Json]) -> None:
         for shard in shards:
@@ -217,7 +217,7 @@ class Group:
                 await ReleaseCall(self.session).unary(Request("POST", self.spec.path + "/release", fields))
             self._registration.drop()
         except TenureError as error:
-            log.warning("This worker could not leave %s, so its place runs out: %s", self.spec.name, error)
+            log.warning("This worker could not leave %s, so its membership will expire: %s", self.spec.name, error)
         unused = [hold for hold in self._holds.values() if self._untaken.pop(hold, False)]
         # A claim that was cut off may have succeeded.
         unused += [self._hold_of(number, token, clock.now()) for number, token in self._offered.items()]

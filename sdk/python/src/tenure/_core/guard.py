@@ -177,7 +177,7 @@ class Guard:
         if self.is_guarded:
             self._has_warned = False
         else:
-            self._warn("refuses this process", str(status.get("reason", "")))
+            self._warn("rejects this process", str(status.get("reason", "")))
 
     def _disconnect(self, reason: str) -> None:
         loop = asyncio.get_running_loop()

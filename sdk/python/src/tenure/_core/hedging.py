@@ -56,9 +56,11 @@ class HedgedRequest:
     @property
     def trouble(self) -> TenureError:
         """Returns why there is no answer yet."""
-        causes = [f"{url} has not answered" for url in sorted({it.exchange.endpoint.url for it in self._open.values()})]
+        causes = [
+            f"{url} has not responded" for url in sorted({it.exchange.endpoint.url for it in self._open.values()})
+        ]
         causes += [str(self._error)] if self._error else []
-        text = f"no replica has confirmed the call within {clock.since(self._begun):.1f} s: {'; '.join(causes)}"
+        text = f"no replica confirmed the request within {clock.since(self._begun):.1f} s: {'; '.join(causes)}"
         return OutcomeUnknown(text, self._error.reason if self._error else "")
 
     async def send(
@@ -167,4 +169,4 @@ class HedgedRequest:
         self._backoff = min(self._backoff * 2, max_backoff(self._lease_left))
         self._due = sorted([*self._due, clock.since(self._begun) + pause])
         if clock.since(self._begun) >= WARNING_DELAY:
-            self._transport.warn("An attempt has failed, and the call is tried again: %s", error)
+            self._transport.warn("An attempt failed; retrying the request: %s", error)

@@ -51,7 +51,7 @@ class Releases:
         async with self._sending:
             # Those that have waited behind a release without an answer do not take as long again.
             if self._outage is not earlier:
-                raise NotApplied(f"the release was not sent, because the one before it has failed: {self._outage}")
+                raise NotApplied(f"the release was not sent, because the previous release failed: {self._outage}")
             try:
                 return await release()
             except (NotApplied, OutcomeUnknown) as error:

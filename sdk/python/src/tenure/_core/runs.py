@@ -30,7 +30,7 @@ def due_time_of(due: object) -> datetime:
     if not isinstance(due, datetime) or due.utcoffset() is None:
         raise Misuse(f"due must be a datetime with a time zone, such as datetime.now(timezone.utc), not {due!r}")
     if due < _FIRST_DUE_TIME:
-        raise Misuse(f"due must be after the beginning of 1970, not {due.isoformat()}")
+        raise Misuse(f"due must be after the start of 1970, not {due.isoformat()}")
     return due.astimezone(timezone.utc).replace(microsecond=0)
 
 

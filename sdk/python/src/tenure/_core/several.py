@@ -19,7 +19,7 @@ from .threads import Signal
 def check_set(specs: Sequence[Spec]) -> None:
     """Raises Misuse for a set that is empty, or that could wait for itself."""
     if not specs:
-        raise Misuse("locks is empty; give acquire_all at least one lock")
+        raise Misuse("locks is empty; pass at least one lock to acquire_all")
     seen = set()
     for spec in specs:
         if spec.path in seen:

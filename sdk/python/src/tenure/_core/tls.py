@@ -33,10 +33,10 @@ class Tls:
                 self._context, self._versions, self._complaint = self._load(), versions, ""
             except Unusable as error:
                 if self._context is None:
-                    raise Misuse(f"the files for TLS cannot be used: {error}") from None
+                    raise Misuse(f"the TLS files cannot be used: {error}") from None
                 if str(error) != self._complaint:
                     self._complaint = str(error)
-                    log.warning("The earlier files for TLS stay in use, because %s", error)
+                    log.warning("The previous TLS files stay in use, because %s", error)
         return self._context
 
     def _load(self) -> ssl.SSLContext:
@@ -56,7 +56,7 @@ class Tls:
                         context.load_cert_chain(cert, key, "")
                     except ssl.SSLError as error:
                         names = files.describe("cert", self._cert), files.describe(key_option, self._key or self._cert)
-                        raise Unusable(f"{names[0]} and {names[1]} are damaged, or are no pair: {error}") from None
+                        raise Unusable(f"{names[0]} and {names[1]} are damaged, or do not match: {error}") from None
         return context
 
 
@@ -89,7 +89,7 @@ def _pem(option: str, path: Source, label: str) -> Iterator[FilePath]:
                 file.flush()
                 yield scratch_path
     except OSError as error:
-        raise Unusable(f"{name} cannot be loaded: {error}; check that it is whole") from None
+        raise Unusable(f"{name} cannot be loaded: {error}; check that it is complete") from None
 
 
 @contextmanager

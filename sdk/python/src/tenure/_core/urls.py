@@ -39,7 +39,7 @@ def _parse(url: str, name: str, secure: bool, has_token: bool) -> Url:
         is_valid = False
     if not is_valid or not parts.hostname:
         advice = ", with %2C, %2F, %3F and %23 for , / ? and # in a password" if name.startswith("URL") else ""
-        raise Misuse(f"{name} is no URL of a replica; write it as http://host:7403{advice}")
+        raise Misuse(f"{name} is not a valid replica URL; write it as http://host:7403{advice}")
     user, _, host = parts.netloc.rpartition("@")
     if parts.scheme == "http" and (secure or (has_token and not _is_loopback(parts.hostname))):
         raise Misuse(f"{name} is not encrypted, although certificates or a token are set; use https://")

@@ -33,7 +33,7 @@ class Candidate:
     def begin_run(self, run: object) -> None:
         """Raises Misuse if another `run_until` is in progress."""
         if self._runs.setdefault(None, run) is not run:
-            raise Misuse("run_until is running already; make another election for a second candidate")
+            raise Misuse("run_until is already running; create another election for a second candidate")
 
     def end_run(self) -> None:
         """Permits the next `run_until`."""

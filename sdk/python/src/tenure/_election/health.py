@@ -38,7 +38,7 @@ class HealthCheck(NamedTuple):
         if not (0 < interval < math.inf and 0 < timeout < math.inf):
             raise Misuse("health_check_interval and health_check_timeout must be finite and greater than 0")
         if isinstance(failures, bool) or not isinstance(failures, int) or failures < 1:
-            raise Misuse(f"health_check_failures must be a whole number from 1, not {failures!r}")
+            raise Misuse(f"health_check_failures must be a whole number of at least 1, not {failures!r}")
         return HealthCheck(function, interval, timeout, failures)
 
 

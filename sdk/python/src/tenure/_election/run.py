@@ -144,7 +144,7 @@ class Run:
         self._end_term(supervision.finish(end))
         self._call_on_stopped(hold.terms.stop_before)
         if end.then == "still_running":
-            raise StillRunning(f"the work of the leader of {self._name} did not stop when told to; end this process")
+            raise StillRunning(f"the work of the leader of {self._name} did not stop when cancelled; end this process")
         if end.then == "fail" and supervision.work.error:
             raise supervision.work.error
         return end.then == "campaign"
@@ -187,7 +187,7 @@ class Run:
         call.done.listen(self._wake)
         self._wait(lambda: None if call.done.is_set or clock.since(begun) > limit else math.inf)
         if call.error or not call.done.is_set:
-            problem = repr(call.error) if call.error else f"it takes longer than {limit:g} s"
+            problem = repr(call.error) if call.error else f"it took longer than {limit:g} s"
             log.warning("The function on_stopped of %s has failed: %s", self._name, problem)
 
     async def _observe(self, on_new_leader: Callable[[Leader], object]) -> None:

@@ -74,7 +74,7 @@ class Joining:
 
     async def __aenter__(self) -> ShardGroup:
         if self._has_begun:
-            raise Misuse("this worker has joined before; call shard_group again")
+            raise Misuse("this worker has already joined; call shard_group again")
         self._has_begun = True
         await self._group._join().result()
         return self._group

@@ -178,7 +178,7 @@ class DueRun:
         except _NoRun:
             pass
         except TenureError as error:
-            log.warning("The cluster has not heard of the run of %s, so the job may be overdue: %s", self._name, error)
+            log.warning("The cluster has no record of the run of %s, so the job may be overdue: %s", self._name, error)
 
     def _read(self) -> jobs.Record:
         try:
@@ -215,7 +215,7 @@ class DueRun:
         except (Misuse, Refused) as error:
             if self._path not in _unreported:
                 _unreported.add(self._path)
-                log.warning("The runs of %s go on, but `tenure jobs` does not show them: %s", self._name, error)
+                log.warning("The runs of %s continue, but `tenure jobs` does not show them: %s", self._name, error)
             raise _NoRun from None
         return Lease(session, hold) if hold else None
 

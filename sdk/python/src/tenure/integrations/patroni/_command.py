@@ -41,14 +41,14 @@ def validate(file: str) -> None:
     try:
         read = config.Config(file, validator=validator.schema)
         if others := [name for name in validator.available_dcs if name != "tenure" and name in read]:
-            sys.exit(f"error: {file}: Patroni uses only one store; replace the section {others[0]} by tenure")
+            sys.exit(f"error: {file}: Patroni uses only one store; replace the section {others[0]} with tenure")
         client_of(read["tenure"])
     except exceptions.ConfigParseError as error:
         sys.exit(f"error: {file}: {error.value}")
     except (OSError, UnicodeError, yaml.YAMLError) as error:
         sys.exit(f"error: {file} cannot be read: {error}")
     except Misuse as error:
-        sys.exit(f"error: {file}: the section tenure is wrong: {error}")
+        sys.exit(f"error: {file}: the tenure section is invalid: {error}")
     for warning in warnings_of(read.local_configuration, read.dynamic_configuration):
         print(f"warning: {file}: {warning}", file=sys.stderr)
 
@@ -57,7 +57,7 @@ def _require_registration() -> None:
     from patroni import dcs
 
     if "patroni.dcs.tenure" not in dcs.dcs_modules():
-        sys.exit("error: Patroni does not know Tenure; run tenure-patroni register")
+        sys.exit("error: Tenure is not registered with Patroni; run tenure-patroni register")
 
 
 def _require_patroni() -> None:
@@ -74,21 +74,21 @@ def _require_patroni() -> None:
 
 def _seconds(text: str) -> int:
     if not text.isdecimal() or int(text) == 0:
-        raise argparse.ArgumentTypeError("give a whole number of seconds, such as 30")
+        raise argparse.ArgumentTypeError("specify a whole number of seconds, such as 30")
     return int(text)
 
 
 def main() -> None:
     """Runs the command that the arguments name."""
-    parser = argparse.ArgumentParser(prog="tenure-patroni", description="Set up Tenure as the store of Patroni")
+    parser = argparse.ArgumentParser(prog="tenure-patroni", description="Set up Tenure as Patroni's store")
     commands = parser.add_subparsers(dest="command", required=True)
-    commands.add_parser("register", help="make Tenure known to the Patroni of this Python")
-    commands.add_parser("validate", help="check a file, in the place of patroni --validate-config").add_argument("file")
+    commands.add_parser("register", help="register Tenure with the Patroni in this Python environment")
+    commands.add_parser("validate", help="check a file, instead of patroni --validate-config").add_argument("file")
     copying = commands.add_parser("copy", help="copy the records of a paused cluster from its old store to Tenure")
-    copying.add_argument("old_file", help="a configuration of Patroni with the old store")
-    copying.add_argument("new_file", help="the same configuration with the section tenure")
+    copying.add_argument("old_file", help="a Patroni configuration with the old store")
+    copying.add_argument("new_file", help="the same configuration with a tenure section")
     copying.add_argument("--overwrite", action="store_true", help="replace records that differ, unless a node leads")
-    copying.add_argument("--timeout", type=_seconds, default=30, help="the seconds for each store (default: 30)")
+    copying.add_argument("--timeout", type=_seconds, default=30, help="seconds to wait for each store (default: 30)")
     args = parser.parse_args()
     _require_patroni()
     if args.command == "register":

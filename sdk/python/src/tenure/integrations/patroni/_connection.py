@@ -90,7 +90,7 @@ class Connection:
                 return
             setup = _Setup(wanted, client_of(wanted))
         except Misuse as error:
-            _log.error("The section tenure is wrong, so the earlier one stays in use: %s", error)
+            _log.error("The tenure section is invalid, so the previous one stays in use: %s", error)
             return
         self._waiting, self._complaint = setup, ""
         threading.Thread(target=self._try_until_decided, args=(setup,), name="tenure-reload", daemon=True).start()
@@ -116,7 +116,7 @@ class Connection:
                 self._use(setup)
             elif self._give_up(setup):
                 _log.error(
-                    "The section tenure leads to another cluster of Tenure, so the earlier one stays in use. Undo the "
+                    "The tenure section points to another Tenure cluster, so the previous one stays in use. Undo the "
                     "change before Patroni restarts, or move all nodes with tenure-patroni copy."
                 )
 
@@ -141,14 +141,14 @@ class Connection:
         cause = error.reason or type(error).__name__
         if self._waiting is setup and cause != self._complaint:
             self._complaint = cause
-            _log.error("The section tenure does not work, so the earlier one stays in use until it does: %s", error)
+            _log.error("The tenure section does not work, so the previous one stays in use until it does: %s", error)
 
     def _use(self, setup: _Setup) -> None:
         with self._lock:
             if self._waiting is not setup:
                 return
             earlier, self._in_use, self._waiting = self._in_use, setup, None
-        _log.info("The new section tenure is in use.")
+        _log.info("The new tenure section is in use.")
         _close_soon(earlier.client)
 
     def _give_up(self, setup: _Setup) -> bool:

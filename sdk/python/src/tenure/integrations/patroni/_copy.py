@@ -28,7 +28,7 @@ def copy(old_file: str, new_file: str, *, overwrite: bool, seconds: float) -> No
     old, new = _settings(old_file, is_new=False, seconds=seconds), _settings(new_file, is_new=True, seconds=seconds)
     for key in ("scope", "citus"):
         if old.get(key) != new.get(key):
-            sys.exit(f"error: {old_file} and {new_file} differ in {key}; name two files of the same node")
+            sys.exit(f"error: {old_file} and {new_file} differ in {key}; specify two files of the same node")
     source = _read_within(old, old_file, seconds)
     if not (source.config and source.config.data):
         sys.exit(f"error: the store of {old_file} has no cluster {old['scope']}; check its scope and its namespace")
@@ -57,7 +57,7 @@ def _settings(file: str, *, is_new: bool, seconds: float) -> dict[str, Any]:
     stores = [name for module in dcs.dcs_modules() if (name := module.rpartition(".")[2]) in settings]
     others = [name for name in stores if name != "tenure"]
     if is_new and "tenure" not in settings:
-        sys.exit(f"error: {file} has no section tenure; name the old file first, and then the new one")
+        sys.exit(f"error: {file} has no tenure section; specify the old file first, and then the new one")
     if not settings.get("scope"):
         sys.exit(f"error: {file} has no scope")
     left_out = others if is_new else ["tenure"] if others else []
@@ -79,7 +79,7 @@ def _read_within(settings: dict[str, Any], file: str, seconds: float) -> Any:
     try:
         return result.result(seconds)
     except futures.TimeoutError:
-        sys.exit(f"error: the store of {file} has not answered within {seconds:g} s")
+        sys.exit(f"error: the store of {file} did not respond within {seconds:g} s")
     except Exception as error:
         sys.exit(f"error: the store of {file} cannot be read: {getattr(error, 'value', error)}")
 
@@ -122,7 +122,7 @@ def _write(records: dict[str, str], settings: dict[str, Any], *, overwrite: bool
     present = _records(store.get_cluster())
     if differing := ", ".join(key for key, value in present.items() if records.get(key) != value):
         if hold := entries.get("leader"):
-            sys.exit(f"error: {hold.holder} leads the cluster in Tenure already, with other values of {differing}")
+            sys.exit(f"error: {hold.holder} already leads the cluster in Tenure, with different values of {differing}")
         if not overwrite:
             sys.exit(f"error: Tenure has other values of {differing}, so nothing is copied; --overwrite replaces them")
 
@@ -136,5 +136,5 @@ def _write(records: dict[str, str], settings: dict[str, Any], *, overwrite: bool
             is_done = bool(keys.put(path, records[key], revision, create=revision is None))
             deed = "is replaced" if key in present else "is copied"
         if not is_done:
-            sys.exit(f"error: somebody else has just written {path}; stop Patroni on all nodes, and repeat this")
+            sys.exit(f"error: another client has just written {path}; stop Patroni on all nodes, and retry")
         print(f"{path} {deed}")

@@ -220,7 +220,7 @@ class Keys:
         # The last pause of a call may exceed its limit by a tenth.
         left, request = self._time_left() / 1.1, Request(method, route, fields)
         if left <= 0:
-            raise OutcomeUnknown("the replicas have not answered within retry_timeout")
+            raise OutcomeUnknown("the replicas did not respond within retry_timeout")
         return self._client._call(lambda session: Call(session, useful_for=left).unary(request)).wait()
 
 

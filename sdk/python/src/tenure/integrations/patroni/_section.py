@@ -44,7 +44,7 @@ def ignored_variables() -> list[str]:
     for variable in sorted(os.environ):
         key = variable.removeprefix(_VARIABLE_PREFIX).lower()
         if variable.startswith(_VARIABLE_PREFIX) and key not in _FROM_VARIABLES:
-            advice = f"only the section tenure of the file can set {key}" if key in _KEYS else "there is no such key"
+            advice = f"only the tenure section of the file can set {key}" if key in _KEYS else "there is no such key"
             warnings.append(f"the variable {variable} has no effect; {advice}")
     return warnings
 
@@ -55,7 +55,7 @@ def client_of(section: Mapping[str, Any]) -> Client:
         if key not in _KEYS:
             raise Misuse(f"the key {key!r} is unknown; the keys are {', '.join(_KEYS)}")
         if key != "hosts" and not isinstance(value, bool if key == "discovery" else str):
-            raise Misuse(f"{key} must be {'true or false' if key == 'discovery' else 'a text'}")
+            raise Misuse(f"{key} must be {'true or false' if key == 'discovery' else 'a string'}")
     hosts = section.get("hosts")
     if isinstance(hosts, str):
         hosts = hosts.split(",")

@@ -28,21 +28,21 @@ def warnings_of(local: Mapping[str, Any], cached: Mapping[str, Any]) -> Iterator
     yield from _of_credentials(section)
     for url in client_of(section).urls:
         if urlsplit(url).port in _OTHER_PORTS:
-            yield f"{url} is by default not the HTTP API of a replica, which has the port 7403"
+            yield f"{url} is probably not a replica's HTTP API, which uses port 7403 by default"
     yield from _of_dynamic("bootstrap.dcs", (local.get("bootstrap") or {}).get("dcs") or {})
     yield from _of_dynamic("the dynamic configuration in the data directory", cached)
     if not _fits({"tags": local.get("tags")}, MAX_MEMBER_BYTES):
-        yield f"the tags do not fit into the key of a member, which takes {MAX_MEMBER_BYTES} bytes after compression"
+        yield f"the tags do not fit into a member key, whose limit is {MAX_MEMBER_BYTES} bytes after compression"
 
 
 def _of_namespace(section: Mapping[str, Any]) -> Iterator[str]:
     namespace = section.get("lease_namespace", DEFAULT_NAMESPACE)
     if not _DNS_LABEL.fullmatch(namespace):
-        yield f"lease_namespace {namespace!r} is no namespace; use up to 63 lowercase letters, digits and inner hyphens"
+        yield f"lease_namespace {namespace!r} is invalid; use up to 63 lowercase letters, digits and inner hyphens"
     elif namespace == _SYSTEM_NAMESPACE:
         yield f"lease_namespace {namespace!r} is reserved for the replicas; choose another one"
     if "namespace" in section:
-        yield "namespace in the section tenure begins the paths of Patroni's keys; that of Tenure is lease_namespace"
+        yield "namespace in the tenure section is Patroni's key prefix; Tenure's namespace is lease_namespace"
 
 
 def _of_credentials(section: Mapping[str, Any]) -> Iterator[str]:
@@ -50,13 +50,13 @@ def _of_credentials(section: Mapping[str, Any]) -> Iterator[str]:
         yield "key has no effect without cert"
     if token := section.get("token"):
         if section.get("token_file"):
-            yield "token_file has no effect beside token"
+            yield "token_file has no effect when token is set"
         if not _TOKEN.fullmatch(token.strip()):
             yield "token must be one word of ASCII"
     elif file := section.get("token_file"):
         try:
             if not _TOKEN.fullmatch(files.text(files.read("token_file", file)).strip()):
-                yield f"{files.describe('token_file', file)} must have a token, which is one word of ASCII"
+                yield f"{files.describe('token_file', file)} must contain a token, which is one word of ASCII"
         except files.Unusable as error:
             yield str(error)
 
@@ -64,7 +64,7 @@ def _of_credentials(section: Mapping[str, Any]) -> Iterator[str]:
 def _of_dynamic(name: str, config: Mapping[str, Any]) -> Iterator[str]:
     if not _fits(config, MAX_RECORD_BYTES):
         yield (
-            f"{name} does not fit into Tenure, which takes {MAX_RECORD_BYTES} bytes after compression; move long "
+            f"{name} does not fit into Tenure, whose limit is {MAX_RECORD_BYTES} bytes after compression; move long "
             "lists such as pg_hba into the file of each node"
         )
     if isinstance(ttl := config.get("ttl"), int) and ttl > _MAX_TTL:

@@ -41,7 +41,7 @@ class Tenure(dcs.AbstractDCS):
         try:
             self._connection = Connection(config, self._base_path, try_out, is_patient=not self._ctl)
         except Misuse as error:
-            raise PatroniFatalException(f"The section tenure of the configuration is wrong: {error}") from None
+            raise PatroniFatalException(f"The tenure section of the configuration is invalid: {error}") from None
         for warning in ignored_variables():
             _log.warning("%s", warning)
         self._ttl, self._retry_timeout = int(config.get("ttl") or 30), float(config.get("retry_timeout") or 10)
@@ -111,7 +111,7 @@ class Tenure(dcs.AbstractDCS):
     def _try(self, what: str, operation: Callable[[Keys], int], *, in_outage: bool = False) -> int:
         """Returns 0 without an answer. Patroni then goes on, so it is at once 0 in an outage, unless `in_outage`."""
         if self._budget.is_cut_off and not in_outage:
-            _log.error("Cannot %s: the last call has had no answer", what)
+            _log.error("Cannot %s: the last request got no response", what)
             return 0
         try:
             return self._operate(what, operation)
@@ -233,12 +233,12 @@ class Tenure(dcs.AbstractDCS):
         if hold.is_quarantined:
             state = _IN_QUARANTINE
         elif hold.token == self._leader_token:
-            state = "belongs to the user with whose credentials this node has acquired it"
+            state = "belongs to the user whose credentials this node used to acquire it"
         else:
             return False
         self._wait_out(hold, state)
         if not self._budget.must_queue:
-            _log.warning("This node goes on leading, and acquires the leader key anew in the end: it %s", state)
+            _log.warning("This node remains the leader, and will reacquire the leader key later: it %s", state)
             return True
         sent = clock.now()
         return self._has_got(keys.acquire_next(self.leader_path, self._name, self._ttl, hold.ends), sent)

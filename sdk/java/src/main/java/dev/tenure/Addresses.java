@@ -106,7 +106,7 @@ final class Addresses {
         done.await(patience, TimeUnit.NANOSECONDS);
         synchronized (this) {
             if (known.isEmpty()) {
-                String why = failure == null ? "the name server did not answer in time" : failure.getMessage();
+                String why = failure == null ? "the name server did not respond in time" : failure.getMessage();
                 throw new UnknownHostException("no address of " + host + " is known: " + why);
             }
             return List.copyOf(known);

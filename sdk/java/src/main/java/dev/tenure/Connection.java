@@ -71,7 +71,7 @@ final class Connection implements Closeable {
             } while (status / 100 == 1);
             return status;
         } catch (NumberFormatException | IndexOutOfBoundsException malformed) {
-            throw new ProtocolException("the head of the answer is malformed");
+            throw new ProtocolException("the head of the response is malformed");
         }
     }
 
@@ -80,7 +80,7 @@ final class Connection implements Closeable {
         int first = input.read();
         input.reset();
         if (first < 0) {
-            throw new EOFException("the connection was closed without an answer, "
+            throw new EOFException("the connection was closed without a response, "
                     + "so check that the port is listen.kube of a running replica");
         } else if (first != 'H') {
             throw new Mismatch(first == TLS_ALERT ? Mismatch.NEEDS_TLS : Mismatch.WRONG_PORT, null);
@@ -110,7 +110,7 @@ final class Connection implements Closeable {
             }
             headers.put(parts[0], parts[1].strip());
         }
-        throw new ProtocolException("the answer has more than " + MAX_HEADERS + " headers");
+        throw new ProtocolException("the response has more than " + MAX_HEADERS + " headers");
     }
 
     private String headLine() throws IOException {
@@ -119,7 +119,7 @@ final class Connection implements Closeable {
             if (next < 0) {
                 throw new EOFException("the replica has closed the connection");
             } else if (line.append((char) next).length() > MAX_HEADER_BYTES) {
-                throw new ProtocolException("a header of the answer has more than " + MAX_HEADER_BYTES + " bytes");
+                throw new ProtocolException("a header of the response has more than " + MAX_HEADER_BYTES + " bytes");
             }
         }
         return line.toString().strip().toLowerCase(Locale.ROOT);
@@ -151,7 +151,7 @@ final class Connection implements Closeable {
         }
         int count = input.read(buffer, 0, (int) Math.min(buffer.length, left));
         if (count < 0 && (keepAlive || chunked)) {
-            throw new EOFException("the answer broke off");
+            throw new EOFException("the response was truncated");
         }
         start = 0;
         end = Math.max(count, 0);
@@ -166,7 +166,7 @@ final class Connection implements Closeable {
         inChunk = true;
         String size = headLine().split(";", 2)[0].strip();
         if (!size.matches("[0-9a-f]{1,15}")) {
-            throw new ProtocolException("a chunk of the answer is malformed");
+            throw new ProtocolException("a chunk of the response is malformed");
         }
         left = Long.parseLong(size, 16);
         if (left == 0) {

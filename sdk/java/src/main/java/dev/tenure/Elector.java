@@ -27,7 +27,7 @@ public final class Elector implements AutoCloseable {
      */
     public synchronized void start() {
         if (isUsed) {
-            throw TenureException.misuse("this elector was already started or closed: make a new one");
+            throw TenureException.misuse("this elector was already started or closed: create a new one");
         }
         run.begin();
         try {

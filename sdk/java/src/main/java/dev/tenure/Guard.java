@@ -285,7 +285,7 @@ final class Guard {
             if (guarded) {
                 hasWarned = false;
             } else {
-                warn("refuses this process", status.text("reason"));
+                warn("rejects this process", status.text("reason"));
             }
         }
     }

@@ -9,9 +9,9 @@ import javax.net.ssl.SSLException;
 /** A failure that lasts until somebody changes a setting, here or at the replica. No replica has got the request. */
 final class Mismatch extends IOException {
     static final String WRONG_PORT =
-            "this port does not serve the HTTP API: name the port listen.kube of a replica, by default 7403";
-    static final String NEEDS_TLS = "this port needs TLS: begin the URL with https://, and set caFile or TENURE_CA";
-    static final String LACKS_TLS = "this port does not speak TLS: begin the URL with http://, or name another port";
+            "this port does not serve the HTTP API: use a replica's listen.kube port, by default 7403";
+    static final String NEEDS_TLS = "this port needs TLS: start the URL with https://, and set caFile or TENURE_CA";
+    static final String LACKS_TLS = "this port does not speak TLS: start the URL with http://, or use another port";
     static final String OTHER_HOST = "the replica's certificate is for another host, so check the URL";
 
     private static final long serialVersionUID = 1;
@@ -37,13 +37,13 @@ final class Mismatch extends IOException {
             return new Mismatch(OTHER_HOST, error);
         } else if (has(error, CertPathBuilderException.class) || isOfAnotherAuthority(error)) {
             return new Mismatch(
-                    "the replica's certificate is from another authority, so check caFile or TENURE_CA", error);
+                    "the replica's certificate is from another CA, so check caFile or TENURE_CA", error);
         } else if (has(error, CertificateException.class)) {
             return new Mismatch("the replica's certificate cannot be used", error);
         } else if (text.matches("(?is).*(unrecognized SSL message|unrecognized record version|plaintext conn).*")) {
             return new Mismatch(LACKS_TLS, null);
         } else if (text.matches("(?s).*Received fatal alert: .*(certificate|unknown_ca).*")) {
-            return new Mismatch("the replica refuses this client's certificate, so check it and the port", error);
+            return new Mismatch("the replica rejects this client's certificate, so check it and the port", error);
         }
         return error;
     }

@@ -42,7 +42,7 @@ final class Pem {
                 found.addAll(factory.generateCertificates(new ByteArrayInputStream(content)));
             }
         } catch (GeneralSecurityException | IllegalArgumentException error) {
-            throw new IOException("certificate " + (found.size() + 1) + " in " + file + " is damaged or no PEM", error);
+            throw new IOException("certificate " + (found.size() + 1) + " in " + file + " is not valid PEM", error);
         }
         if (found.isEmpty()) {
             throw new IOException(file + " must have certificates in PEM form");

@@ -78,7 +78,7 @@ final class Place {
             if (!joined.isDone() || !failure.isTemporary()) {
                 throw failure;
             }
-            request.client().transport.warnings.warn("a worker cannot reach its group, and goes on trying", failure);
+            request.client().transport.warnings.warn("a worker cannot reach its group; retrying", failure);
         }
         return true;
     }
@@ -105,7 +105,7 @@ final class Place {
         call.maxSilence = Acquire.MAX_QUEUE_SILENCE;
         call.check = answer -> {
             if (Stream.of("granted", "queued", "denied", "ended", "offered").noneMatch(answer::has)) {
-                throw TenureException.unknown("the answer is neither a place nor an offer");
+                throw TenureException.unknown("the response is neither a queue position nor an offer");
             }
         };
         return stopped ? null : call;
@@ -145,9 +145,9 @@ final class Place {
         String reason = last.get("ended").text("reason");
         if (last.has("ended") && !List.of("DETACHED", "UNCLAIMED").contains(reason)) {
             String why = reason.equals("RECLAIMED")
-                    ? "another process has joined with this holder name" : "the cluster has ended it";
+                    ? "another process has joined with this holder name" : "the cluster removed it";
             throw TenureException.ended(reason,
-                    Json.write(request.holder()) + " has lost its place in the group " + request.name() + ": " + why);
+                    Json.write(request.holder()) + " is no longer in the group " + request.name() + ": " + why);
         }
     }
 }

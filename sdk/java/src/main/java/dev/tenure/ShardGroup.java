@@ -143,7 +143,7 @@ public final class ShardGroup implements AutoCloseable {
         try {
             step.join();
         } catch (CompletionException failure) {
-            client.transport.warnings.warn("a place or a shard could not be released, and runs out by itself", failure);
+            client.transport.warnings.warn("cannot leave the group or release a shard; it will expire", failure);
         }
     }
 
@@ -234,7 +234,7 @@ public final class ShardGroup implements AutoCloseable {
         } catch (TenureException failure) {
             // The request for the place decides when rejected credentials end the group.
             if (failure.isTemporary() || failure.isUnauthenticated()) {
-                client.transport.warnings.warn("a worker cannot claim its shards, so they are granted anew", failure);
+                client.transport.warnings.warn("a worker cannot claim its shards, so they are granted again", failure);
             } else {
                 fail(failure);
             }

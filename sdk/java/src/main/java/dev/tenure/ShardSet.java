@@ -103,7 +103,7 @@ final class ShardSet {
             }
             long left = wait - (Clock.now() - begun);
             if (left <= 0) {
-                throw new TimeoutException("no shard has come within the wait");
+                throw new TimeoutException("no shard was granted within the timeout");
             }
             next.await(left, TimeUnit.NANOSECONDS);
         }

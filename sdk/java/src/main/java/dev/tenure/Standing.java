@@ -16,7 +16,7 @@ record Standing(Long limit, Long weight, boolean shared, long priority, Duration
         } else if (limit != null && shared) {
             throw TenureException.misuse("shared and limit exclude each other, as readers have no limit: drop one");
         } else if (weight != null && limit == null) {
-            throw TenureException.misuse("weight is a part of limit: set limit, or leave weight out");
+            throw TenureException.misuse("weight requires limit: set limit, or leave weight out");
         } else if (weight != null && (weight < 1 || weight > limit)) {
             throw TenureException.misuse("weight is " + weight + ", but must be from 1 to limit, which is " + limit);
         }

@@ -28,7 +28,7 @@ final class TextFile {
             throw new IOException(option + " " + file + " cannot be read: " + error, error);
         }
         if (content.length > MAX_BYTES) {
-            throw new IOException(option + " " + file + " has more than 16 MiB: name another file");
+            throw new IOException(option + " " + file + " has more than 16 MiB: use another file");
         }
         return content;
     }

@@ -69,7 +69,7 @@ final class TlsFiles {
         try {
             changed = loadAuthorities();
         } catch (IOException | GeneralSecurityException error) {
-            warnings.warn("the last good authorities stay in use", error);
+            warnings.warn("the last good CA certificates stay in use", error);
         }
         try {
             changed |= loadIdentity();

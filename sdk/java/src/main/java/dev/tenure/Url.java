@@ -37,7 +37,7 @@ record Url(boolean secure, String authority, String host, int port, String path,
                     "the URL " + shown + " must have the form http://host:port or https://host:port"));
             if (hasCredentials && !url.secure) {
                 throw TenureException.misuse(
-                        "tokens and certificates need TLS: begin the URL " + shown + " with https://");
+                        "tokens and certificates need TLS: start the URL " + shown + " with https://");
             }
             urls.add(url);
         }

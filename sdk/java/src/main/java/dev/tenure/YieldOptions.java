@@ -17,7 +17,7 @@ public final class YieldOptions {
      */
     public YieldOptions token(long token) {
         if (token <= 0) {
-            throw TenureException.misuse("token must name the hold that shall yield: get shows it");
+            throw TenureException.misuse("token must be the holder's fencing token, which get returns");
         }
         this.token = token;
         return this;
