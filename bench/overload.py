@@ -63,7 +63,7 @@ def raft_leader(cluster: Cluster) -> int | None:
 
 def cause(event: str, cluster: Cluster) -> None:
     if event == "kill":
-        cluster.kill(until(lambda: raft_leader(cluster), "there is a raft leader"))
+        cluster.kill(until(lambda: raft_leader(cluster), "there is a Raft leader"))
     elif event == "pause":
         cluster.suspend()
         time.sleep(PAUSE_S)
@@ -85,7 +85,7 @@ def count_lost(event: str, holders: int, quota: float, has_tls: bool) -> int:
         process = subprocess.Popen(command, env=environment, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         stack.callback(process.kill)
         if process.stdout is None or process.stdout.readline() != "held\n":
-            sys.exit("the holders have not got their leases")
+            sys.exit("the holders did not acquire their leases")
         # The quota is for the steady load, and not for connecting.
         time.sleep(DURATION_S * 2 / 3)
         for replica in cluster.processes.values():
@@ -98,15 +98,15 @@ def count_lost(event: str, holders: int, quota: float, has_tls: bool) -> int:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("event", choices=["none", "pause", "kill"], help="all pause for 4 s, or the raft leader dies")
+    parser.add_argument("event", choices=["none", "pause", "kill"], help="all pause for 4 s, or the Raft leader dies")
     parser.add_argument("--quota", type=float, required=True, help="percent of one core for each replica, at least 1")
     parser.add_argument("--holders", type=int, default=3000, help="default: 3000")
     parser.add_argument("--tls", action="store_true", help="clients and replicas have certificates")
     arguments = parser.parse_args()
     if os.geteuid() != 0:
-        parser.error("only root can make cgroups")
+        parser.error("only root can create cgroups")
     if arguments.quota < 1:
-        parser.error("the kernel takes no --quota below 1")
+        parser.error("the kernel does not accept a --quota below 1")
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     lost = count_lost(arguments.event, arguments.holders, arguments.quota, arguments.tls)
     print(f"{lost} of {arguments.holders} leases are lost")

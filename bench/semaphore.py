@@ -126,7 +126,7 @@ class Contenders:
         done = [work for run in runs for work in run.result(seconds + STRAGGLER_TIMEOUT)]
         self.most[kind] = max(self.most[kind], most_at_once(done))
         if self.most[kind] > (limit := 1 if kind == EXCLUSIVE else self._workload.limit):
-            sys.exit(f"{kind}: {self.most[kind]} contenders have worked at once, although the limit is {limit}")
+            sys.exit(f"{kind}: {self.most[kind]} contenders worked at the same time, although the limit is {limit}")
         return sum(start <= began < end for began, _ in done) / seconds
 
     def _kill(self) -> None:
@@ -192,7 +192,7 @@ def report(rates: dict[str, list[float]], most: dict[str, int]) -> None:
         print(f"{kind}: {statistics.median(rates[kind]):.0f} grants/s, at most {most[kind]} at once")
     for kind in EXCLUSIVE, ZOOKEEPER:
         if not all(rates[kind]):
-            sys.exit(f"{kind} has granted nothing in a turn; raise --seconds")
+            sys.exit(f"{kind} granted nothing in a round; raise --seconds")
         ratios = [ours / theirs for ours, theirs in zip(rates[SEMAPHORE], rates[kind], strict=True)]
         print(f"{SEMAPHORE} / {kind}: {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})")
 

@@ -65,7 +65,7 @@ impl Against {
     pub(crate) async fn run(&self, binaries: &Binaries, plan: Plan, json: bool) -> anyhow::Result<()> {
         let mut other = binaries.clone();
         if let Some(file) = &self.other {
-            ensure!(file.is_file(), "{} does not exist: name the other tenured binary", file.display());
+            ensure!(file.is_file(), "{} does not exist: specify the other tenured binary", file.display());
             other.tenured = Some(std::path::absolute(file)?);
         }
         let sides = match self.plain {

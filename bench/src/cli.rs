@@ -57,7 +57,7 @@ pub(crate) struct Setup {
     #[arg(long, global = true, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     pub(crate) seconds: u64,
     /// Requests per second of all clients together, each measured from the time at which it was due. Without this flag,
-    /// each client sends its next request when it has an answer.
+    /// each client sends its next request when it receives a response.
     #[arg(long, global = true)]
     pub(crate) rate: Option<u32>,
     /// Number of times to measure each target, in turns.
@@ -70,7 +70,7 @@ pub(crate) struct Setup {
 
 fn round_trip(text: &str) -> Result<Duration, &'static str> {
     let ms = text.strip_suffix("ms").unwrap_or(text).parse::<f64>().ok().filter(|ms| (0.0..=500.0).contains(ms));
-    Ok(Duration::from_secs_f64(ms.ok_or("give 0 to 500 milliseconds, such as 30ms")? / 1e3))
+    Ok(Duration::from_secs_f64(ms.ok_or("specify 0 to 500 milliseconds, such as 30ms")? / 1e3))
 }
 
 #[derive(Debug, Subcommand)]
@@ -85,13 +85,13 @@ pub(crate) enum Command {
     /// Measure semaphores, readers and writers, sets of leases and switchovers, and print each figure with its goal.
     /// This takes about two minutes.
     Sharing(Sharing),
-    /// Measure a group of workers: its start, a join, a death, a restart and a change of raft leader, and print each
+    /// Measure a group of workers: its start, a join, a death, a restart and a change of Raft leader, and print each
     /// figure with its goal. This takes about two minutes, and implies --start.
     Shards(Shards),
     /// Measure what jobs with three runners each cost, and print each figure with its goal. This takes about a minute, and
     /// implies --start.
     Jobs(Jobs),
-    /// Kill the raft leader with kill -9 under many clients of the SDK, each with a certificate, a connection and a
+    /// Kill the Raft leader with kill -9 under many clients of the SDK, each with a certificate, a connection and a
     /// lease. This implies --secure.
     Reconnect {
         /// Number of clients. The replicas that survive need descriptors for all of them.
@@ -107,7 +107,7 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=6))]
         learners: u8,
     },
-    /// Kill the raft leader with kill -9 under very many clients of the SDK, each with a connection and a lease, and
+    /// Kill the Raft leader with kill -9 under very many clients of the SDK, each with a connection and a lease, and
     /// with --secure a certificate. In etcd they send LeaseKeepAlive, and connect to every member if `ulimit -Hn`
     /// allows it. This implies --start.
     Holders {
@@ -145,7 +145,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "COUNT", conflicts_with_all = ["elections", "require_leader"])]
         kills: Option<usize>,
     },
-    /// Acquire and release at the full rate for minutes, and measure refusals and the growth of memory. This implies
+    /// Acquire and release at the full rate for minutes, and measure rejections and the growth of memory. This implies
     /// --start.
     Endurance {
         /// Minutes of load, which may be a fraction.
@@ -208,7 +208,7 @@ pub(crate) enum Command {
         #[arg(long, conflicts_with = "unclaimed")]
         claim_first: bool,
     },
-    /// Kill the raft leader with kill -9, and measure the time without a write.
+    /// Kill the Raft leader with kill -9, and measure the time without a write.
     Failover {
         /// Number of repetitions.
         #[arg(long, default_value_t = 20)]
@@ -229,7 +229,7 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 50)]
         times: usize,
     },
-    /// Transfer raft leadership as planned, and measure the time without a write.
+    /// Transfer Raft leadership as planned, and measure the time without a write.
     Transfer {
         /// Number of repetitions.
         #[arg(long, default_value_t = 20)]
@@ -253,7 +253,7 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 100_000)]
         leases: usize,
     },
-    /// Renew very many leases while snapshots are taken, a follower and the raft leader are killed, and all restart.
+    /// Renew very many leases while snapshots are taken, a follower and the Raft leader are killed, and all restart.
     Million {
         /// Number of leases.
         #[arg(long, default_value_t = 1_000_000)]

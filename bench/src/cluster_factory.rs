@@ -23,7 +23,7 @@ impl ClusterFactory {
         if self.start || target == Target::Etcd {
             return Cluster::start(target, &self.binaries).await;
         }
-        ensure!(!self.endpoints.is_empty(), "--endpoints is empty: name a running cluster, or use --start");
+        ensure!(!self.endpoints.is_empty(), "--endpoints is empty: specify a running cluster, or use --start");
         Ok(Cluster::running(target, &self.endpoints))
     }
 }

@@ -169,7 +169,7 @@ impl Fleet {
         });
         let answers = try_join_all(asking).await?;
         let granted = answers.iter().filter(|(answer, _)| matches!(answer, Some(Answer::Granted(_)))).count();
-        ensure!(granted == due, "{granted} of {due} runs have begun");
+        ensure!(granted == due, "{granted} of {due} runs started");
         Ok(begun.passed())
     }
 }

@@ -310,8 +310,8 @@ fn one_by_one(command: Command) -> Vec<Command> {
 }
 
 fn check_for_sdk(setup: &Setup) -> anyhow::Result<()> {
-    ensure!(setup.target == [Target::Tenure], "this command measures the SDK of Tenure, so --target must be tenure");
-    ensure!(!setup.secure, "this command measures the SDK without TLS, so leave out --secure");
+    ensure!(setup.target == [Target::Tenure], "this command measures Tenure's SDK, so --target must be tenure");
+    ensure!(!setup.secure, "this command measures the SDK without TLS, so omit --secure");
     Ok(())
 }
 

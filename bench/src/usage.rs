@@ -15,7 +15,8 @@ pub(crate) fn cpu(pid: u32) -> anyhow::Result<Duration> {
 
 fn cpu_in(stat: &str) -> anyhow::Result<Duration> {
     // The name may contain anything, but it ends with the last parenthesis.
-    let fields: Vec<&str> = stat.rsplit_once(')').context("a name in parentheses")?.1.split_whitespace().collect();
+    let fields: Vec<&str> =
+        stat.rsplit_once(')').context("the stat file has no name in parentheses")?.1.split_whitespace().collect();
     let ticks: u64 =
         fields.get(11).context("utime")?.parse::<u64>()? + fields.get(12).context("stime")?.parse::<u64>()?;
     Ok(Duration::from_secs(ticks) / u32::try_from(rustix::param::clock_ticks_per_second())?)
@@ -42,7 +43,10 @@ pub(crate) fn threads(pids: &[u32]) -> anyhow::Result<Vec<ThreadTime>> {
         for thread in fs::read_dir(format!("/proc/{pid}/task"))?.flatten() {
             // A thread may end at any time.
             let Ok(stat) = fs::read_to_string(thread.path().join("stat")) else { continue };
-            let (id, name) = stat.rsplit_once(')').and_then(|(head, _)| head.split_once(" (")).context("a name")?;
+            let (id, name) = stat
+                .rsplit_once(')')
+                .and_then(|(head, _)| head.split_once(" ("))
+                .context("the stat file has no name")?;
             let id = id.parse()?;
             threads.push(ThreadTime { id, name: name.to_owned(), is_main: id == *pid, cpu: cpu_in(&stat)? });
         }
@@ -63,7 +67,7 @@ pub(crate) fn threads_since(pids: &[u32], before: &[ThreadTime]) -> anyhow::Resu
 /// Returns the number of ports from which one address can connect to one port.
 pub(crate) fn local_ports() -> anyhow::Result<u64> {
     let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")?;
-    let (first, last) = range.trim().split_once(char::is_whitespace).context("two ports")?;
+    let (first, last) = range.trim().split_once(char::is_whitespace).context("the local port range is malformed")?;
     Ok((last.trim().parse::<u64>()? + 1).saturating_sub(first.parse()?))
 }
 

@@ -75,4 +75,4 @@ def killed_relay(trial: Trial) -> None:
     trial.expect_survival(holder, token)
     trial.expect_no_overlap()
     expect("without a relay" in guard.messages(), "the guard has not rejected the registration")
-    wait_for_message(holder, "refuses this process")
+    wait_for_message(holder, "rejects this process")

@@ -92,11 +92,11 @@ def test_a_file_that_is_no_yaml_is_refused(tmp_path, content, error):
     ("change", "warnings"),
     [
         (section(lease_namespace="patroni-shop", token="word"), []),
-        (section(lease_namespace="My_DB", token_file="/missing.txt"), ["is no namespace", "cannot be read"]),
-        (section(lease_namespace="x" * 64, token_file="/dev/null"), ["is no namespace", "must have a token"]),
+        (section(lease_namespace="My_DB", token_file="/missing.txt"), ["is invalid; use", "cannot be read"]),
+        (section(lease_namespace="x" * 64, token_file="/dev/null"), ["is invalid; use", "contain a token"]),
         (section(lease_namespace="tenure-system", token_file="/"), ["is reserved", "cannot be read"]),
         (section(namespace="shop", key="/user.key"), ["is lease_namespace", "without cert"]),
-        (section(token="two words", token_file="/token", hosts="localhost:7400"), ["beside", "one word", "7403"]),
+        (section(token="two words", token_file="/token", hosts="localhost:7400"), ["token is set", "one word", "7403"]),
         ({"bootstrap": {"dcs": TOO_LARGE | {"ttl": 90_000}}}, ["bootstrap.dcs does not fit", "ttl of 90000"]),
         ({"tags": {"note": os.urandom(5000).hex()}}, ["tags do not fit"]),
     ],
@@ -175,7 +175,7 @@ def test_other_values_are_replaced_only_on_demand_and_never_under_a_leader(old, 
     assert target.set_config_value('{"ttl": 20}') and target.write_sync_state("x", ["y"], 0)
     assert store(old).delete_sync_state() and target.attempt_to_acquire_leader()
     before, led = records(config), copy("--overwrite")
-    assert led.returncode == 1 and "a leads the cluster in Tenure" in led.stderr
+    assert led.returncode == 1 and "a already leads the cluster" in led.stderr
     assert target.delete_leader(target.get_cluster().leader)
     refused = copy()
     assert refused.returncode == 1 and "other values of sync, config" in refused.stderr
@@ -194,9 +194,9 @@ def test_a_cluster_that_runs_is_copied_only_in_a_pause(old, config, copy):
     [
         ({"namespace": "/elsewhere"}, {}, "has no cluster"),
         ({"scope": "other"}, {}, "differ in scope"),
-        ({"tenure": None, "etcd3": {"host": "127.0.0.1:17499"}}, {}, "old.yml has not answered within 3 s"),
+        ({"tenure": None, "etcd3": {"host": "127.0.0.1:17499"}}, {}, "old.yml did not respond within 3 s"),
         ({"tenure": None}, {}, "old.yml cannot be read"),
-        ({}, {"tenure": None, "etcd3": {"host": "127.0.0.1:17499"}}, "name the old file first"),
+        ({}, {"tenure": None, "etcd3": {"host": "127.0.0.1:17499"}}, "specify the old file first"),
         ({}, {"tenure": {"host": "127.0.0.1:17499"}}, "'host' is unknown"),
         ({}, {"tenure": {"hosts": "127.0.0.1:17499"}}, "cannot copy to the store of"),
     ],

@@ -109,7 +109,7 @@ class TestThreeNodes:
             for node in nodes:
                 node.configure({"tenure": {"hosts": replica.urls, "lease_namespace": "other", "discovery": False}})
                 node.process.send_signal(signal.SIGHUP)
-            until(lambda: all("tenure is in use" in log_of(it.host.name) for it in nodes), "all have reloaded", 30)
+            until(lambda: all("section is in use" in log_of(it.host.name) for it in nodes), "all have reloaded", 30)
             time.sleep(2 * TIMES["loop_wait"])
             assert "service.shop" not in tenure(replica, "list", "-n", "other")
             for node in nodes:

@@ -18,7 +18,7 @@ from store_cluster import StoreCluster
 from waiting import until
 
 TIMES = {"ttl": 300, "loop_wait": 10, "retry_timeout": 60}
-IN_USE = "The new section tenure is in use"
+IN_USE = "The new tenure section is in use"
 
 
 @pytest.fixture(scope="module")
@@ -152,8 +152,8 @@ def test_a_call_waits_for_a_token_file_that_is_being_replaced(replica, tmp_path,
 
 
 BROKEN = {
-    "no section": (lambda it, _: None, "is wrong"),
-    "a text": (lambda it, _: "hosts", "is wrong"),
+    "no section": (lambda it, _: None, "is invalid"),
+    "a text": (lambda it, _: "hosts", "is invalid"),
     "an unknown key": (lambda it, _: it | {"host": "tenure-1"}, "'host' is unknown"),
     "no hosts": (lambda it, _: it | {"hosts": []}, "hosts must list"),
     "a missing certificate": (lambda it, folder: it | {"cert": f"{folder}/missing.pem"}, "missing.pem"),
@@ -204,7 +204,7 @@ def test_a_reload_changes_neither_the_namespace_nor_the_cluster_while_that_answe
         primary.assert_keeps_its_hold()
 
         primary.reload({"hosts": other.urls})
-        until(lambda: "leads to another cluster" in caplog.text, "the section is refused", 30)
+        until(lambda: "another Tenure cluster" in caplog.text, "the section is refused", 30)
         primary.assert_keeps_its_hold()
 
         restore(other, back_up(own))

@@ -237,7 +237,7 @@ def test_a_dry_run_and_a_deleted_collection_show_nothing_without_the_right_to_re
         assert "confidential" in shown.text and "confidential" not in hidden.text, (method, body)
         assert hidden.status == shown.status and "other-merger" not in hidden.text
     answer = cluster.client("writer").send("PATCH", f"{kube_path(key)}?dryRun=All", {"spec": 7}, MERGE_PATCH)
-    assert answer.status == 422 and "only a user with the right to get it is told why" in answer.text
+    assert answer.status == 422 and "only a user with permission to get it can see why" in answer.text
     answer = cluster.client("writer").send("DELETE", LEASES.format("secrets"))
     assert answer.status == 200 and "merger" not in answer.text and not cluster.lease(free)
     hold(cluster, key="secrets/held-merger")

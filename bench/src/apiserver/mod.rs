@@ -172,6 +172,6 @@ async fn lease_versions(etcd: &Cluster, revision: i64) -> anyhow::Result<i64> {
     let mut client = KvClient::new(connect::channel(&etcd.endpoints()[0]).await?).max_decoding_message_size(64 << 20);
     let found = client.range(RangeRequest { key, range_end, revision, keys_only: true, ..Default::default() }).await;
     let found =
-        found.context("cannot count the writes; etcd forgets its past after five minutes, so lower --seconds")?;
+        found.context("cannot count the writes; etcd's history is compacted after five minutes, so lower --seconds")?;
     Ok(found.into_inner().kvs.iter().map(|record| record.version).sum())
 }

@@ -105,10 +105,10 @@ impl Process {
             let Err(error) = read else { return Ok(()) };
             let log = || tenure_launch::tail(&self.dir.path().join(LOG), 10);
             if let Some(status) = self.child.try_wait()? {
-                bail!("the kube-apiserver has ended: {status}\n{}", log());
+                bail!("the kube-apiserver exited: {status}\n{}", log());
             }
             if begun.passed() > READY_TIMEOUT {
-                bail!("the kube-apiserver does not serve {path} within {READY_TIMEOUT:?}: {error:#}\n{}", log());
+                bail!("the kube-apiserver did not serve {path} within {READY_TIMEOUT:?}: {error:#}\n{}", log());
             }
             tokio::time::sleep(Duration::from_millis(250)).await;
         }
@@ -119,7 +119,7 @@ impl Process {
         let port = tenure.kube_endpoints()[at].at.parse::<std::net::SocketAddr>()?.port();
         let authority = fs::read(tenure.certificates.as_ref().context("aggregation needs TLS")?.authority())?;
         let mut labels = SERVICE.split('.');
-        let (name, namespace) = labels.next().zip(labels.next()).context("a name and a namespace")?;
+        let (name, namespace) = labels.next().zip(labels.next()).context("the service name has no namespace")?;
         let service =
             json!({ "metadata": { "name": name }, "spec": { "type": "ExternalName", "externalName": "localhost" } });
         let spec = json!({

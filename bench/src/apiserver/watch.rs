@@ -69,7 +69,7 @@ async fn read(connection: Connection, mut answer: Answer, renewals: Rc<Cell<u64>
                 last = object;
             }
         }
-        errln!("  the server has ended the watch, which resumes");
+        errln!("  the server ended the watch; resuming");
         answer = request(&connection, &resource_version(last.clone())?).await?;
     }
     bail!("the server has ended the watch {MAX_RESUMPTIONS} times")

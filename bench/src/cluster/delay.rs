@@ -49,7 +49,7 @@ impl Delay {
         let is_needed = self.front != self.back;
         let serve = async move {
             if let Err(error) = self.serve().await {
-                errln!("the delay at {} has failed: {error}", self.front);
+                errln!("the delay proxy at {} failed: {error}", self.front);
             }
         };
         is_needed.then(|| AbortOnDropHandle::new(tokio::spawn(serve)))

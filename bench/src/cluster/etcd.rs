@@ -14,7 +14,7 @@ use crate::{
 /// Returns the path of the etcd binary, which has no default.
 pub(super) fn binary(named: Option<&Path>) -> anyhow::Result<&Path> {
     let binary =
-        named.context("set --etcd-bin to an etcd binary (bench/install-etcd.sh gets that of Debian's etcd-server)")?;
+        named.context("set --etcd-bin to an etcd binary (bench/install-etcd.sh installs Debian's etcd-server)")?;
     ensure!(binary.exists(), "--etcd-bin: {} does not exist", binary.display());
     Ok(binary)
 }
@@ -35,7 +35,7 @@ pub(super) fn members(binaries: &Binaries, dir: &Path) -> anyhow::Result<Vec<Mem
         let mut arguments = Vec::new();
         let mut flag = |name: &str, value: String| arguments.extend([format!("--{name}"), value]);
         flag("name", format!("m{id}"));
-        flag("data-dir", dir.join(format!("data-{id}")).to_str().context("a path in UTF-8")?.to_owned());
+        flag("data-dir", dir.join(format!("data-{id}")).to_str().context("the path is not UTF-8")?.to_owned());
         flag("listen-client-urls", client.clone());
         flag("advertise-client-urls", client);
         flag("listen-peer-urls", format!("{scheme}://{}", delay.back));
@@ -69,7 +69,7 @@ async fn ask(member: &Member) -> anyhow::Result<StatusResponse> {
 
 pub(super) async fn status(member: &Member) -> anyhow::Result<Status> {
     let status = ask(member).await?;
-    let own = status.header.context("a header")?.member_id;
+    let own = status.header.context("the response has no header")?.member_id;
     Ok(Status {
         ready: status.leader != 0,
         leads: status.leader == own,
@@ -80,12 +80,13 @@ pub(super) async fn status(member: &Member) -> anyhow::Result<Status> {
 
 /// Returns the newest revision that a member knows.
 pub(super) async fn revision(member: &Member) -> anyhow::Result<i64> {
-    Ok(ask(member).await?.header.context("a header")?.revision)
+    Ok(ask(member).await?.header.context("the response has no header")?.revision)
 }
 
 /// Transfers raft leadership from the member at `from` to the next one.
 pub(super) async fn transfer(members: &[Member], from: usize) -> anyhow::Result<()> {
-    let target_id = ask(&members[(from + 1) % members.len()]).await?.header.context("a header")?.member_id;
+    let target_id =
+        ask(&members[(from + 1) % members.len()]).await?.header.context("the response has no header")?.member_id;
     MaintenanceClient::new(connect::channel(&members[from].client).await?)
         .move_leader(MoveLeaderRequest { target_id })
         .await?;

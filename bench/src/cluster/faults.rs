@@ -67,10 +67,10 @@ impl Cluster {
     }
 
     fn pid(&self, at: usize) -> anyhow::Result<u32> {
-        Ok(self.members[at].child.as_ref().context("the member does not run")?.id())
+        Ok(self.members[at].child.as_ref().context("the member is not running")?.id())
     }
 
     fn signal(&self, at: usize, signal: Signal) -> anyhow::Result<()> {
-        Ok(kill_process(Pid::from_raw(self.pid(at)?.try_into()?).context("a process id")?, signal)?)
+        Ok(kill_process(Pid::from_raw(self.pid(at)?.try_into()?).context("invalid process id")?, signal)?)
     }
 }

@@ -19,7 +19,7 @@ impl Metrics {
         let (status, page) = tokio::time::timeout(TIMEOUT, tenure_launch::page(address, "/metrics"))
             .await
             .with_context(|| format!("no metrics from {address} for {TIMEOUT:?}"))??;
-        ensure!(status.is_success(), "{address}/metrics answers {status}");
+        ensure!(status.is_success(), "{address}/metrics returned {status}");
         Ok(Self::parse(&page))
     }
 

@@ -18,7 +18,7 @@ impl Cluster {
             binaries.certificates.iter().try_for_each(|all| all.add_member(id))?;
             let ports = (0..tenure::PORTS).map(|_| tenure_launch::ports::find()).collect::<anyhow::Result<_>>()?;
             let member = tenure::member(binaries, dir.path(), id, ports, &[])?;
-            let peer_address = member.launch.as_ref().context("it is new")?.delay.front.clone();
+            let peer_address = member.launch.as_ref().context("the learner was not started")?.delay.front.clone();
             self.members.push(member);
             self.restart(id - 1)?;
             let request = AddMemberRequest { node_id: id as u64, peer_address, learner_only: true };

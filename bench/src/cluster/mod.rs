@@ -99,7 +99,10 @@ impl Binaries {
     pub(crate) fn folder(&self) -> anyhow::Result<TempDir> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("tenure-bench-");
-        self.dir.as_ref().map_or_else(|| builder.tempdir(), |dir| builder.tempdir_in(dir)).context("no folder for data")
+        self.dir
+            .as_ref()
+            .map_or_else(|| builder.tempdir(), |dir| builder.tempdir_in(dir))
+            .context("cannot create the data directory")
     }
 
     /// Returns the version that a program prints.
@@ -281,7 +284,7 @@ impl Cluster {
         for member in &mut self.members {
             let (Some(child), Some(launch)) = (&mut member.child, &member.launch) else { continue };
             if let Some(status) = child.try_wait()? {
-                bail!("a member has ended: {status}\n{}", tenure_launch::tail(&launch.log, 20));
+                bail!("a member exited: {status}\n{}", tenure_launch::tail(&launch.log, 20));
             }
         }
         Ok(())
@@ -305,7 +308,7 @@ impl Cluster {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        bail!("{}: no raft leader within {READY_TIMEOUT:?}", self.target)
+        bail!("{}: no Raft leader within {READY_TIMEOUT:?}", self.target)
     }
 
     /// Returns the term of Raft, which grows with every election. `None` if this program did not start the cluster.

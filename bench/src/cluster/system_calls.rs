@@ -33,7 +33,7 @@ impl SystemCalls {
         let mut perf = perf.spawn().context("cannot start perf")?;
         let (input, output) = perf.stdin.as_mut().zip(perf.stdout.as_mut()).context("perf has no pipes")?;
         let echo = async { input.write_all(b"\n").await.and(output.read_u8().await) };
-        if timeout(TIMEOUT, echo).await.context("perf does not begin")?.is_err() {
+        if timeout(TIMEOUT, echo).await.context("perf did not start")?.is_err() {
             bail!("perf says: {}", Self(perf).output().await?.lines().take(2).collect::<Vec<_>>().join(" "));
         }
         Ok(Self(perf))
@@ -46,7 +46,7 @@ impl SystemCalls {
 
     async fn output(mut self) -> anyhow::Result<String> {
         drop(self.0.stdin.take());
-        let output = timeout(TIMEOUT, self.0.wait_with_output()).await.context("perf does not end")??;
+        let output = timeout(TIMEOUT, self.0.wait_with_output()).await.context("perf did not exit")??;
         Ok(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
@@ -58,7 +58,7 @@ fn count(output: &str) -> anyhow::Result<u64> {
 
 fn explain(error: anyhow::Error) {
     static SAID: Once = Once::new();
-    SAID.call_once(|| errln!("system calls are not counted, which needs perf and the right to trace: {error:#}"));
+    SAID.call_once(|| errln!("cannot count system calls without perf and permission to trace: {error:#}"));
 }
 
 #[cfg(test)]

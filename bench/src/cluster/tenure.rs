@@ -70,7 +70,7 @@ pub(super) fn member(
     }
     let configuration = configuration.to_string().replace("[listen]\n", &addresses);
     fs::write(&file, format!("{configuration}{security}\n{}", binaries.settings))?;
-    let arguments = ["serve", "--config", file.to_str().context("a path in UTF-8")?].map(String::from).into();
+    let arguments = ["serve", "--config", file.to_str().context("the path is not UTF-8")?].map(String::from).into();
     let (client, http, kube) = (address(&ports[0]), ports[2].addr(), kube.map(address));
     let launch = Launch { binary, arguments, log: log_file(dir, id), delay, proxy: None, _ports: ports };
     Ok(Member { client, http, kube, launch: Some(launch), child: None })
@@ -79,7 +79,7 @@ pub(super) fn member(
 /// Reads the state from the metrics, because the call `Status` reads the whole lease table.
 pub(super) async fn status(member: &Member) -> anyhow::Result<Status> {
     let metrics = Metrics::read(&member.http).await?;
-    let get = |name: &str| metrics.get(name).with_context(|| format!("{name} in the metrics"));
+    let get = |name: &str| metrics.get(name).with_context(|| format!("{name} is missing from the metrics"));
     let (ready, leads, term) = (get("tenure_ready")?, get("tenure_is_raft_leader")?, get("tenure_raft_term")?);
     let index = metrics.get("tenure_log_last_index").unwrap_or_default() as u64;
     Ok(Status { ready: ready > 0.0, leads: leads > 0.0, term: term as u64, index })

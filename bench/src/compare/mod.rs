@@ -118,7 +118,7 @@ impl Compare {
         let mut systems = vec![(System::Tenure, binaries.clone()), (System::Secured, secured.clone())];
         let install = || {
             let installed = (!self.quick).then(|| install_etcd(&self.out.join("etcd")))?;
-            installed.inspect_err(|error| errln!("cannot install the etcd of Debian: {error:#}")).ok()
+            installed.inspect_err(|error| errln!("cannot install Debian's etcd: {error:#}")).ok()
         };
         match binaries.etcd.clone().or_else(install) {
             Some(etcd) => systems.extend([
@@ -192,7 +192,7 @@ impl Compare {
         let mut lines: Vec<Line> = rows.iter().map(|row| Line::new(row, &measured, &failed, self.quick)).collect();
         lines.push(Line::elections(&measured));
         out!("\n{}\n\n{}", setting.line(), table::text(&lines));
-        fs::create_dir_all(&self.out).with_context(|| format!("no folder {}", self.out.display()))?;
+        fs::create_dir_all(&self.out).with_context(|| format!("cannot create {}", self.out.display()))?;
         let (json, markdown) = (table::json(&lines, &measured, &setting), table::markdown(&lines, &setting));
         fs::write(self.out.join("compare.json"), format!("{json:#}\n"))?;
         fs::write(self.out.join("compare.md"), markdown)?;

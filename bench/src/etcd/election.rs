@@ -63,8 +63,8 @@ impl Candidate {
         let create =
             async |channel: Channel| Ok(KvClient::new(channel).txn(request(txn.clone(), require_leader)).await?);
         let response = retry(&balancer, create).await?.into_inner();
-        ensure!(response.succeeded, "the key of a new candidate exists already");
-        let revision = response.header.context("a header")?.revision;
+        ensure!(response.succeeded, "the key of a new candidate already exists");
+        let revision = response.header.context("the response has no header")?.revision;
         Ok(Self { balancer, session, duration, election: election.to_owned(), key, revision, require_leader })
     }
 
@@ -93,7 +93,7 @@ impl Candidate {
         };
         let mut response = KvClient::new(channel).range(request(range, self.require_leader)).await?.into_inner();
         let Some(predecessor) = response.kvs.pop() else { return Ok(false) };
-        let start_revision = response.header.context("a header")?.revision;
+        let start_revision = response.header.context("the response has no header")?.revision;
         let create = WatchCreateRequest { key: predecessor.key, range_end: Vec::new(), start_revision };
         let mut watch = Watch::create(self.balancer.pick().await?, create, self.require_leader).await?;
         while !watch.next().await?.iter().any(|event| event.r#type() == EventType::Delete) {}

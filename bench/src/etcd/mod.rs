@@ -39,5 +39,5 @@ pub(crate) async fn grant(channel: &Channel, ttl: Duration) -> anyhow::Result<i6
 pub(crate) async fn put(channel: &Channel, key: String, lease: i64) -> anyhow::Result<u64> {
     let request = PutRequest { key: key.into(), value: crate::tenure::HOLDER.into(), lease };
     let answer = KvClient::new(channel.clone()).put(request).await?.into_inner();
-    Ok(answer.header.context("a header")?.revision.try_into()?)
+    Ok(answer.header.context("the response has no header")?.revision.try_into()?)
 }

@@ -72,7 +72,7 @@ impl Op for Durable {
             "not renewed: succeeded {}, {puts} of {expected} puts",
             answer.succeeded
         );
-        self.revision = Some(answer.header.context("a header")?.revision);
+        self.revision = Some(answer.header.context("the response has no header")?.revision);
         Ok(None)
     }
 }
@@ -125,7 +125,7 @@ impl KeepAlive {
     }
 
     async fn answer(&mut self) -> anyhow::Result<()> {
-        let answer = self.answers.message().await?.context("the stream of keep-alives has ended")?;
+        let answer = self.answers.message().await?.context("the keep-alive stream ended")?;
         ensure!(answer.id == self.id && answer.ttl > 0, "not kept alive: {answer:?}");
         Ok(())
     }

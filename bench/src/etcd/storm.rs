@@ -46,7 +46,7 @@ async fn keep(channel: Channel, leases: Vec<u64>) -> anyhow::Result<()> {
     let requests: Vec<_> = leases.iter().map(|id| LeaseKeepAliveRequest { id: id.cast_signed() }).collect();
     let mut answers = LeaseClient::new(channel).lease_keep_alive(tokio_stream::iter(requests)).await?.into_inner();
     for id in leases {
-        let answer = answers.message().await?.context("the stream of keep-alives has ended")?;
+        let answer = answers.message().await?.context("the keep-alive stream ended")?;
         ensure!(answer.id == id.cast_signed() && answer.ttl > 0, "not kept alive: {answer:?}");
     }
     Ok(())

@@ -24,7 +24,7 @@ impl Watch {
     /// Watches all keys with this prefix from now on.
     pub(crate) async fn open(channel: Channel, prefix: &str) -> anyhow::Result<Self> {
         let mut end = Vec::from(prefix);
-        *end.last_mut().context("a prefix")? += 1;
+        *end.last_mut().context("the prefix is empty")? += 1;
         let create = WatchCreateRequest { key: prefix.into(), range_end: end, start_revision: 0 };
         Self::create(channel, create, false).await
     }

@@ -51,7 +51,7 @@ pub(super) async fn run(what: String, cluster: &Cluster, plan: Plan) -> anyhow::
             false => steady::renewals(target, &channels, clients, 1, rate).await?,
         };
         let latency = running.measure(Plan { count_system_calls: false, ..plan }, cluster).await?.latency;
-        anyhow::ensure!(!latency.is_empty(), "{value}: no answer has come in time");
+        anyhow::ensure!(!latency.is_empty(), "{value}: no response arrived in time");
         figure.values.push((value, latency.value_at_quantile(0.5) as f64 / 1e6));
         figure.latency.get_or_insert(latency);
     }

@@ -37,7 +37,7 @@ impl<O: Op> Op for Patient<O> {
             Ok(_) => self.1.borrow_mut().latency.record(nanos(sent.passed())?)?,
             Err(error) if is_refusal(&error) => {
                 if self.1.borrow().refusals == 0 {
-                    errln!("  the first refusal: {error}");
+                    errln!("  the first rejection: {error}");
                 }
                 self.1.borrow_mut().refusals += 1;
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -63,7 +63,7 @@ pub(super) async fn run(what: String, cluster: &Cluster, clients: Vec<Pair>, tim
         let Tally { latency, refusals } = &*tally.borrow();
         let rate = (latency.len() - before) as f64 / since.passed().as_secs_f64();
         let rss: Vec<f64> = cluster.rss()?.into_iter().map(|bytes| bytes as f64 / MIB).collect();
-        errln!("  after {:.0?}: {rate:.0} a second, {refusals} refusals so far, {rss:.0?} MiB", begun.passed());
+        errln!("  after {:.0?}: {rate:.0} a second, {refusals} rejections so far, {rss:.0?} MiB", begun.passed());
         rates.push(rate);
         memory.push(rss);
     }

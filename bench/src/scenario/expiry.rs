@@ -129,9 +129,9 @@ async fn watch_tenure(mut watch: tenure::watch::Watch, shared: Rc<Shared>) -> an
 async fn watch_etcd(mut watch: etcd::watch::Watch, shared: Rc<Shared>) -> anyhow::Result<()> {
     loop {
         for event in watch.next().await? {
-            let key = &event.kv.as_ref().context("an event of a key")?.key;
+            let key = &event.kv.as_ref().context("the event has no key")?.key;
             if event.r#type() == EventType::Delete {
-                shared.ended(std::str::from_utf8(key)?.strip_prefix("tenure-bench/").context("a key of ours")?);
+                shared.ended(std::str::from_utf8(key)?.strip_prefix("tenure-bench/").context("unexpected key prefix")?);
             }
         }
     }

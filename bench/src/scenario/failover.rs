@@ -87,7 +87,7 @@ async fn once(cluster: &mut Cluster, fault: Fault) -> anyhow::Result<(Duration, 
     while !acknowledged.iter().all(|all| since(all) >= WRITES_AFTER) {
         ensure!(
             struck.passed() < RECOVERY_TIMEOUT,
-            "no writes for {RECOVERY_TIMEOUT:?} after the raft leader was gone"
+            "no writes for {RECOVERY_TIMEOUT:?} after the Raft leader was gone"
         );
         wait(&mut clients, Duration::from_millis(10)).await?;
     }

@@ -90,7 +90,7 @@ pub(super) async fn run(what: String, cluster: &Cluster, size: Fanout, plan: Pla
     for (revision, arrived) in shared.deliveries.borrow().iter() {
         let asked = changes
             .get(revision)
-            .with_context(|| format!("a watcher received revision {revision}, which no client made"))?;
+            .with_context(|| format!("a watcher received revision {revision}, which no client created"))?;
         behind.record(nanos(asked.until(*arrived))?)?;
     }
     // The latency of this result is the lateness of the changes.
@@ -171,7 +171,7 @@ impl Changer {
             let request = ReleaseRequest { namespace, name: NAME.to_owned(), token, ..Default::default() };
             let released = client.release(request).await?.into_inner();
             ensure!(released.outcome() == Outcome::Released, "not released: {released:?}");
-            return Ok(released.lease.context("a lease")?.revision);
+            return Ok(released.lease.context("the response has no lease")?.revision);
         }
         let holder = tenure::HOLDER.to_owned();
         let request = AcquireRequest {

@@ -128,7 +128,7 @@ impl Holders {
                 .env_remove("TENURE_KEY")
                 .env_remove("TENURE_TOKEN_FILE");
             let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-            let mut lines = BufReader::new(child.stdout.take().context("it is piped")?).lines();
+            let mut lines = BufReader::new(child.stdout.take().context("the child process has no pipe")?).lines();
             lines.next_line().await?.context(NotGranted)?;
             errln!("  {end} clients hold their leases");
             processes.push((child, lines));
@@ -173,12 +173,12 @@ impl Generators {
     /// Asks all processes at once, and returns the numbers of all their responses.
     pub(super) async fn ask(&mut self, query: Query<'_>) -> anyhow::Result<Vec<u64>> {
         for (child, _) in &mut self.0 {
-            let input = child.stdin.as_mut().context("it is piped")?;
-            input.write_all(query.line().as_bytes()).await.context("the holders have ended")?;
+            let input = child.stdin.as_mut().context("the child process has no pipe")?;
+            input.write_all(query.line().as_bytes()).await.context("the holder process exited")?;
         }
         let mut numbers = Vec::new();
         for (_, lines) in &mut self.0 {
-            for number in lines.next_line().await?.context("the holders have ended")?.split_whitespace() {
+            for number in lines.next_line().await?.context("the holder process exited")?.split_whitespace() {
                 numbers.push(number.parse()?);
             }
         }

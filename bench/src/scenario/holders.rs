@@ -30,7 +30,7 @@ pub(super) struct NotGranted;
 
 impl fmt::Display for NotGranted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the holders have not got their leases")
+        f.write_str("the holders did not acquire their leases")
     }
 }
 

@@ -114,7 +114,7 @@ async fn measure(
     let latency = others.take()?;
     let usage = cluster.used_since(before).await?;
     others.end().await?;
-    ensure!(first + ROUNDING >= due.at, "a lease ended {:?} before its time", due.at.saturating_sub(first));
+    ensure!(first + ROUNDING >= due.at, "a lease ended {:?} too early", due.at.saturating_sub(first));
     let (ms, late) = (|length: Duration| length.as_secs_f64() * 1000.0, last.saturating_sub(due.at));
     // The latency of this result is that of the other holders, from just before the first expiry to the last one.
     let mut figure = Figure::of_times(what, cluster.target, latency);
@@ -137,7 +137,7 @@ async fn ends_in_tenure(mut watch: Watch, leases: usize) -> anyhow::Result<(Mome
                 Type::Created | Type::Acquired => {}
                 Type::Expired => {
                     first.get_or_insert_with(clock::now);
-                    let name = event.lease.context("a lease")?.name;
+                    let name = event.lease.context("the event has no lease")?.name;
                     ensure!(ended.insert(name), "a lease ended twice");
                 }
                 other => bail!("unexpected event {other:?}"),
@@ -156,7 +156,7 @@ async fn ends_in_etcd(mut watch: etcd::watch::Watch, leases: usize) -> anyhow::R
         for event in watch.next().await? {
             if event.r#type() == EventType::Delete {
                 first.get_or_insert_with(clock::now);
-                ensure!(ended.insert(event.kv.context("a record")?.key), "a lease ended twice");
+                ensure!(ended.insert(event.kv.context("the event has no key")?.key), "a lease ended twice");
             }
         }
         if let Some(first) = first.filter(|_| ended.len() == leases) {

@@ -57,7 +57,7 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, size: Size, plan: P
     ensure!(cluster.is_ours(), "this command measures and kills members of the cluster, so it needs --start");
     let endpoints = cluster.endpoints();
     let Grown { tokens, steps, acquired } = grow(cluster, size.leases, plan).await?;
-    let (first, last) = (steps.first().context("a step")?, steps.last().context("a step")?);
+    let (first, last) = (steps.first().context("no step was measured")?, steps.last().context("no step was measured")?);
     let more = last.leases.saturating_sub(first.leases).max(1) as f64;
     let rss =
         first.rss.iter().zip(&last.rss).map(|(few, many)| many.saturating_sub(*few) as f64 / more).fold(0.0, f64::max);
@@ -155,7 +155,7 @@ async fn cost(cluster: &Cluster, tokens: &[u64], plan: Plan) -> anyhow::Result<f
         ops.push(Cycle::open(channel, (0..messages).map(nth).collect()).await?);
     }
     let loaded = load::run(ops, plan, cluster).await?;
-    let usage = loaded.usage.context("the usage of a cluster that this program started")?;
+    let usage = loaded.usage.context("resource usage is only known for a cluster that this program started")?;
     Ok(usage.cpu().as_secs_f64() * 1e6 / (loaded.latency.len() * batch as u64) as f64)
 }
 
@@ -186,7 +186,7 @@ async fn steady(cluster: &Cluster, size: Size, round: &Round, agents: &mut Agent
     }
     let mut probes = Running::start(probes, Some(PROBE_RATE))?;
     let (mut indexes, mut snapshots) = (cluster.snapshots().await?, vec![0_usize; MEMBERS]);
-    let term = cluster.term().await?.context("a term")?;
+    let term = cluster.term().await?.context("the Raft term is unknown")?;
     round.lap()?;
     let begun = probes.begin();
     while begun.passed() < size.steady
@@ -208,7 +208,7 @@ async fn steady(cluster: &Cluster, size: Size, round: &Round, agents: &mut Agent
         "  {renewed_per_second:.0} renewals a second for {:.0} s: p99 {p99:.1} ms; longest wait of a small one {stall_ms:.1} ms",
         time.as_secs_f64()
     );
-    let elections = cluster.term().await?.context("a term")? - term;
+    let elections = cluster.term().await?.context("the Raft term is unknown")? - term;
     Ok(Steady {
         latency: lap.latency,
         renewed_per_second,
@@ -245,7 +245,7 @@ async fn faults(cluster: &mut Cluster, size: Size, round: &Round, agents: &mut A
     for of_leader in [false, true] {
         let leader = cluster.raft_leader().await?;
         let dies = if of_leader { leader } else { (leader + 1) % MEMBERS };
-        errln!("  kill -9 of {}", if of_leader { "the raft leader" } else { "a follower" });
+        errln!("  kill -9 of {}", if of_leader { "the Raft leader" } else { "a follower" });
         cluster.kill(dies)?;
         on_for(agents, DOWNTIME).await?;
         cluster.restart(dies)?;

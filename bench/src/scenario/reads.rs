@@ -112,8 +112,8 @@ impl Op for Reader {
                     .await?
                     .into_inner()
                     .lease
-                    .context("a lease")?;
-                ensure!(lease.name == name_of(n) && lease.holder == name_of(n), "this is another lease: {lease:?}");
+                    .context("the response has no lease")?;
+                ensure!(lease.name == name_of(n) && lease.holder == name_of(n), "received the wrong lease: {lease:?}");
             }
             (Target::Tenure, ReadKind::Label) => {
                 let group = n % GROUPS;
@@ -128,7 +128,7 @@ impl Op for Reader {
                     .range(RangeRequest { key: key.clone(), ..Default::default() })
                     .await?
                     .into_inner();
-                ensure!(found.kvs.len() == 1 && found.kvs[0].key == key, "this is another record: {:?}", found.kvs);
+                ensure!(found.kvs.len() == 1 && found.kvs[0].key == key, "received the wrong record: {:?}", found.kvs);
             }
         }
         Ok(None)

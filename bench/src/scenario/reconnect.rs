@@ -171,7 +171,7 @@ async fn held_tokens(cluster: &Cluster) -> anyhow::Result<HashSet<u64>> {
     let certificates = cluster.certificates.as_ref().context("this measurement needs a new cluster with TLS")?;
     let builder = Client::builder().endpoints(cluster.endpoints().into_iter().map(|address| address.at));
     let client = builder.tls(certificates.of_user("bench").for_sdk()?).build()?;
-    let list = client.list().namespace(NAMESPACE).await.context("no list after the kill")?;
+    let list = client.list().namespace(NAMESPACE).await.context("cannot list the leases after the kill")?;
     Ok(list.leases.iter().filter(|lease| lease.state == LeaseState::Held).map(|lease| lease.token).collect())
 }
 

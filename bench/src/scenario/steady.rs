@@ -71,7 +71,7 @@ async fn on_tenure(case: &Case, cluster: &Cluster, plan: Plan) -> anyhow::Result
             }
             load::run(ops, plan, cluster).await
         }
-        _ => bail!("{case:?} is no steady load"),
+        _ => bail!("{case:?} is not a steady load"),
     }
 }
 
@@ -112,7 +112,7 @@ async fn on_etcd(case: &Case, cluster: &Cluster, plan: Plan) -> anyhow::Result<L
             load::run(ops, plan, cluster).await
         }
         Case::Contend { waiters, connections, claim } => {
-            ensure!(claim != tenure::contend::Claim::Never, "the locks of etcd have no claim");
+            ensure!(claim != tenure::contend::Claim::Never, "etcd locks have no claim");
             let channels = connect::channels(&endpoints, connections.min(waiters + 1)).await?;
             let (lock, mut ops) = (Exclusive::default(), Vec::new());
             for n in 0..=waiters {
@@ -120,6 +120,6 @@ async fn on_etcd(case: &Case, cluster: &Cluster, plan: Plan) -> anyhow::Result<L
             }
             load::run(ops, plan, cluster).await
         }
-        _ => bail!("{case:?} is no steady load"),
+        _ => bail!("{case:?} is not a steady load"),
     }
 }

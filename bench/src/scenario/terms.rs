@@ -114,7 +114,7 @@ impl Terms {
             ]);
         }
         if matches!(self.fault, Fault::Partition | Fault::Reset) {
-            ensure!(cluster.blocked_connections() > 0, "the proxies have blocked nothing");
+            ensure!(cluster.blocked_connections() > 0, "the proxies did not block any connection");
             figure.values.push(("blocked_connections", cluster.blocked_connections() as f64));
         }
         Ok(figure)

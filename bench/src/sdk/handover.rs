@@ -59,7 +59,7 @@ impl Candidates {
         let elected = tokio::time::timeout(ELECTION_TIMEOUT, self.elected.recv())
             .await
             .with_context(|| format!("nobody was elected within {ELECTION_TIMEOUT:?}"))?;
-        elected.context("the candidates have ended")
+        elected.context("the candidates stopped")
     }
 }
 

@@ -69,8 +69,8 @@ impl Ledger {
         let record = &mut *self.record();
         let newest = record.shards.get_mut(number as usize).context("a shard's number is too large")?;
         if let Some(before) = newest.replace(Grant { worker, lease: Arc::clone(lease), stopped: None }) {
-            ensure!(!before.lease.is_held(), "the workers {} and {worker} hold shard {number}", before.worker);
-            ensure!(before.lease.token() < lease.token(), "the token of shard {number} has not grown");
+            ensure!(!before.lease.is_held(), "the workers {} and {worker} both hold shard {number}", before.worker);
+            ensure!(before.lease.token() < lease.token(), "the token of shard {number} did not increase");
             record.counts[before.worker] -= usize::from(before.stopped.is_none());
             if before.worker != worker {
                 record.changes.moves += 1;
@@ -117,7 +117,7 @@ impl Ledger {
             }
             if begun.passed() > REST_TIMEOUT {
                 bail!(
-                    "after {REST_TIMEOUT:?}, {held} of {shards} shards are held, and {uneven} workers have an uneven part"
+                    "after {REST_TIMEOUT:?}, {held} of {shards} shards are held, and {uneven} workers are unbalanced"
                 );
             }
         }

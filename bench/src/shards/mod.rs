@@ -60,7 +60,7 @@ impl Shards {
         let least = SCALE * (self.workers + 1);
         ensure!(
             self.shards >= least,
-            "--shards must be {least} or more, so that each worker has one at a tenth of them"
+            "--shards must be {least} or more, so that each worker still gets a shard with a tenth as many"
         );
         Ok(Size { shards: self.shards, workers: self.workers, duration: Duration::from_secs(15), is_patient: true })
     }

@@ -176,7 +176,7 @@ impl Stages {
     }
 
     async fn restart(&mut self) -> anyhow::Result<()> {
-        let worker = self.workers.pop().context("a worker")?;
+        let worker = self.workers.pop().context("no worker is left")?;
         let who = worker.who;
         worker.stop().await?;
         let client = self.group.connect().await?;

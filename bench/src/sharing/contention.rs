@@ -42,7 +42,7 @@ impl Grants {
             }
             _ => false,
         };
-        ensure!(fits, "a request with {share:?} got {grant:?} beside the numbers {:?}", self.holding);
+        ensure!(fits, "a request with {share:?} got {grant:?} while the numbers {:?} were held", self.holding);
         self.holding.push(grant.number);
         self.all.push(grant);
         Ok(())

@@ -32,7 +32,7 @@ pub(super) async fn waiting_readers(cluster: &Cluster, readers: usize) -> anyhow
         joining.spawn_local(join(Client::new(channels[who % CONNECTIONS].clone()), who));
         let may_be_in_flight = if who + 1 == readers { 0 } else { MAX_IN_FLIGHT - 1 };
         while joining.len() > may_be_in_flight {
-            grants.spawn_local(granted(joining.join_next().await.context("a reader joins")???));
+            grants.spawn_local(granted(joining.join_next().await.context("a reader did not join")???));
         }
     }
     let begun = clock::now();
@@ -58,7 +58,7 @@ async fn join(mut client: Client, who: usize) -> anyhow::Result<Streaming<Acquir
 /// Returns the token of a reader, and the time at which it arrived.
 async fn granted(mut answers: Streaming<AcquireResponse>) -> anyhow::Result<(u64, Moment)> {
     loop {
-        match answers.message().await?.context("the queue has ended")?.result {
+        match answers.message().await?.context("the acquire stream ended")?.result {
             Some(Answer::Queued(_)) => {}
             Some(Answer::Granted(Granted { lease: Some(lease), .. })) if lease.number.is_some() => {
                 let at = clock::now();

@@ -49,7 +49,7 @@ struct Size {
 impl Sharing {
     pub(crate) async fn run(&self, cluster: &Cluster, plan: Plan, json: bool) -> anyhow::Result<()> {
         within("--set-seconds", self.set_seconds, 3_600)?;
-        ensure!(plan.rate.is_none(), "this command sends as fast as it can, so leave out --rate");
+        ensure!(plan.rate.is_none(), "this command sends as fast as it can, so omit --rate");
         let size = self.size(plan);
         let endpoints: Vec<String> = cluster.endpoints().into_iter().map(|address| address.at).collect();
         let mut rows = contention::writer_behind_readers(cluster, size).await?;

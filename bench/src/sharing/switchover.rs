@@ -79,13 +79,13 @@ impl Candidates {
     /// Asks a holder to yield to the last candidate.
     async fn request_yield(&self, held: &Lease, drain: Duration) -> anyhow::Result<()> {
         let request = self.operator.request_yield(NAME).namespace(NAMESPACE).token(held.token());
-        request.drain(drain).successor("candidate-2").await?.map(drop).context("the hold has ended before its yield")
+        request.drain(drain).successor("candidate-2").await?.map(drop).context("ownership ended before the yield")
     }
 
     /// Asks a holder to yield, and releases when it has heard of it. Returns the time from then until `next` holds.
     async fn step_down(&self, held: &Lease, next: LeaseAttempt) -> anyhow::Result<(Duration, Lease)> {
         self.request_yield(held, LONG).await?;
-        tokio::time::timeout(GRANT_TIMEOUT, held.yield_requested()).await.context("the holder hears of no yield")?;
+        tokio::time::timeout(GRANT_TIMEOUT, held.yield_requested()).await.context("the holder saw no yield request")?;
         let stopped = clock::now();
         let holding = async { holds(next).await.map(|lease| (stopped.passed(), lease)) };
         let (released, holding) = tokio::join!(held.release(), holding);
@@ -108,7 +108,7 @@ impl Candidates {
         self.request_yield(&held, DRAIN).await?;
         let lease = holds(successor).await?;
         let took = begun.passed();
-        ensure!(held.remaining().is_zero(), "the successor holds before the deadline of the holder");
+        ensure!(held.remaining().is_zero(), "the successor was granted the lease before the holder's deadline");
         first.give_up().await?;
         lease.release().await?;
         Ok(took)
@@ -130,7 +130,7 @@ async fn holds(mut attempt: LeaseAttempt) -> anyhow::Result<Lease> {
         match attempt.next().await? {
             Step::Queued { .. } => {}
             Step::Held(lease) => return Ok(lease),
-            Step::Denied(lease) => bail!("{} was not elected, and {:?} holds", attempt.holder(), lease.holder),
+            Step::Denied(lease) => bail!("{} was not elected, and {:?} is the holder", attempt.holder(), lease.holder),
         }
     }
 }

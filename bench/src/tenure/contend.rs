@@ -96,7 +96,7 @@ impl Waiter {
         let (sent, mut queued) = (clock::now(), None);
         let mut answers = self.client.acquire(request).await?.into_inner();
         loop {
-            match answers.message().await?.context("the queue has ended")?.result {
+            match answers.message().await?.context("the acquire stream ended")?.result {
                 Some(Answer::Queued(_)) => queued = queued.or_else(|| Some(clock::now())),
                 Some(Answer::Granted(v1::Granted { lease: Some(lease), must_renew, valid_for })) => {
                     let may_act = self.claim == Claim::IfLate && may_act_before_claim(valid_for, sent.passed());

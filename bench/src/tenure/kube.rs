@@ -170,7 +170,11 @@ impl Heartbeat {
 impl Op for Heartbeat {
     async fn once(&mut self) -> anyhow::Result<Option<Duration>> {
         let (mut lease, before) = (std::mem::take(&mut self.lease), self.format.ending(self.micros));
-        ensure!(lease.ends_with(&before), "the answer has another renewTime: {}", String::from_utf8_lossy(&lease));
+        ensure!(
+            lease.ends_with(&before),
+            "the response has a different renewTime: {}",
+            String::from_utf8_lossy(&lease)
+        );
         self.micros = ((self.micros + 1) % MICROS.end).max(MICROS.start);
         lease.truncate(lease.len() - before.len());
         lease.extend(self.format.ending(self.micros));

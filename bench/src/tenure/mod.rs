@@ -64,7 +64,7 @@ pub(crate) async fn acquire(client: &mut Client, name: &str, lease: Duration) ->
 /// Sends an acquire that does not wait, and returns the token of the grant.
 pub(crate) async fn granted(client: &mut Client, request: AcquireRequest) -> anyhow::Result<u64> {
     let mut answers = client.acquire(request).await?.into_inner();
-    let answer = answers.message().await?.context("acquire had no answer")?;
+    let answer = answers.message().await?.context("acquire returned no response")?;
     // Reads the stream to its end, because it would be reset otherwise.
     while answers.message().await?.is_some() {}
     match answer.result {

@@ -23,7 +23,7 @@ pub(crate) struct Ended;
 
 impl fmt::Display for Ended {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the stream of renewals has ended")
+        f.write_str("the renewal stream ended")
     }
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct Cycle {
 
 impl Cycle {
     pub(crate) async fn open(channel: Channel, messages: Vec<Vec<u64>>) -> anyhow::Result<Self> {
-        let stream = Renewals::open(channel, messages.first().context("a message")?).await?;
+        let stream = Renewals::open(channel, messages.first().context("there is no renewal to send")?).await?;
         Ok(Self { stream, messages: messages.iter().map(|tokens| wire::message(tokens)).collect(), next: 0 })
     }
 }
@@ -116,7 +116,7 @@ impl Op for Unary {
     async fn once(&mut self) -> anyhow::Result<Option<Duration>> {
         let request = RenewRequest { items: vec![RenewItem { token: self.token, ..Default::default() }] };
         let mut answers = self.client.renew(tokio_stream::once(request)).await?.into_inner();
-        let answer = answers.message().await?.context("the stream of renewals has ended")?;
+        let answer = answers.message().await?.context("the renewal stream ended")?;
         ensure!(
             matches!(answer.results.first().and_then(|r| r.result.as_ref()), Some(Renewed::Renewed(_))),
             "not renewed: {:?}",

@@ -45,7 +45,7 @@ impl Guard {
         command.env_clear().env("TENURE_ENDPOINTS", endpoints.join(",")).env("TENURE_CA", certificates.authority());
         command.env("TENURE_CERT", cert).env("TENURE_KEY", key).env("TENURE_GUARD", folder.path().join("socket"));
         let mut child = command.arg("guard").stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
-        let mut lines = BufReader::new(child.stderr.take().context("it is piped")?).lines();
+        let mut lines = BufReader::new(child.stderr.take().context("the child process has no pipe")?).lines();
         let mut log = String::new();
         while !log.contains("connected to") {
             let line = timeout(PATIENCE, lines.next_line()).await.ok().transpose()?.flatten();
@@ -75,7 +75,7 @@ impl Guard {
             }
             ratios.push(times[0] / times[1]);
         }
-        let memory = usage::rss(self.child.id().context("the guard has ended")?)?;
+        let memory = usage::rss(self.child.id().context("the guard exited")?)?;
         Ok(vec![
             ("free_500_max_ms", ms(slowest)),
             ("pair_time_percent", 100.0 * Spread::of(ratios).context("nothing was measured")?.median),

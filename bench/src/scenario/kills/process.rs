@@ -63,7 +63,7 @@ impl Launcher {
         command.arg("--certificates").arg(self.certificates.folder());
         command.env("TENURE_GUARD", self.guard.as_deref().unwrap_or(Path::new("")));
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-        let lines = BufReader::new(child.stdout.take().context("it is piped")?).lines();
+        let lines = BufReader::new(child.stdout.take().context("the child process has no pipe")?).lines();
         Ok(Process { child, lines })
     }
 }
@@ -77,7 +77,7 @@ pub(super) struct Process {
 impl Process {
     /// Waits until the process leads, or holds all its leases.
     pub(super) async fn leads(&mut self) -> anyhow::Result<()> {
-        self.lines.next_line().await?.map(drop).context("a candidate has ended")
+        self.lines.next_line().await?.map(drop).context("a candidate exited")
     }
 
     pub(super) fn kill(&mut self) -> anyhow::Result<()> {

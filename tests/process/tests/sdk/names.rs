@@ -83,7 +83,7 @@ async fn cluster_elects_stops_and_starts_while_the_name_server_is_silent() -> an
     let second = cluster.raft_leader().await?;
     let replica = cluster.replica(second)?;
     replica.api.grant(api::acquire("default", "job", "me", 60_000)).await?;
-    replica.log_with("the lookup of a name is slow").await?;
+    replica.log_with("DNS lookup is slow").await?;
     let threads = fs::read_dir(format!("/proc/{}/task", replica.pid()?.as_raw_nonzero()))?.flatten();
     let lookups = threads.filter(|thread| fs::read(thread.path().join("comm")).is_ok_and(|name| name == b"lookup\n"));
     ensure!((1..=3).contains(&lookups.count()), "there is not one lookup for each name at most");
@@ -96,7 +96,7 @@ async fn cluster_elects_stops_and_starts_while_the_name_server_is_silent() -> an
     cluster.start_all().await?;
     let health = ["health", "--addr", "node-1.test:7402", "--timeout", "100ms"];
     let health = run(binaries::tenured()?, &health).await?.exited(1)?;
-    ensure!(health.err.contains("the name server does not answer"), "{health:?}");
+    ensure!(health.err.contains("the name server did not respond"), "{health:?}");
 
     // The remembered addresses are only a hint.
     cluster.kill_all()?;
