@@ -1,4 +1,4 @@
-//! A holder that was paused writes too late. The file refuses the write, because it has seen a larger token.
+//! A paused holder writes too late. The file rejects the write, because it has seen a larger token.
 //! `cargo run --example fencing`
 
 use std::time::Duration;
@@ -20,8 +20,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let second = client.lease("report").duration(Duration::from_secs(2)).acquire().await?;
     report.write(second.token(), b"by the second")?;
     match report.write(old_token, b"by the first, late") {
-        Err(FencedError::Stale { token, seen }) => println!("refused: token {token} is older than {seen}"),
-        other => return Err(format!("the late write was not refused: {other:?}").into()),
+        Err(FencedError::Stale { token, seen }) => println!("rejected: token {token} is older than {seen}"),
+        other => return Err(format!("the late write was not rejected: {other:?}").into()),
     }
     println!("{} says: {}", path.display(), std::fs::read_to_string(&path)?);
     second.release().await?;

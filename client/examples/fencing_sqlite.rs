@@ -1,12 +1,12 @@
-//! A database refuses the late write of an earlier holder, because the token is a condition of each UPDATE. This works
-//! wherever a write can have a condition. `cargo run --example fencing_sqlite -- FILE`
+//! A database rejects a former holder's late write, because each UPDATE checks the token. This works with any store
+//! that supports conditional writes. `cargo run --example fencing_sqlite -- FILE`
 
 use std::time::Duration;
 
 use rusqlite::{Connection, params};
 use tenure_client::Client;
 
-/// Writes the text unless a larger token wrote before, and tells whether it did. One statement is one transaction.
+/// Writes the text unless a larger token was seen, and returns whether it did. The single statement is atomic.
 fn write(database: &Connection, token: u64, text: &str) -> Result<bool, Box<dyn std::error::Error>> {
     let token = i64::try_from(token)?; // Below 2^53, so that it fits every database.
     let rows = database
@@ -30,7 +30,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let second = client.lease("report").duration(Duration::from_secs(2)).acquire().await?;
     println!("second, token {}: written {}", second.token(), write(&database, second.token(), "by the second")?);
-    // This stands for a first holder that was paused before its last write, and goes on now.
+    // Simulates the first holder resuming after a pause just before its last write.
     println!("late, token {old_token}: written {}", write(&database, old_token, "by the first, late")?);
     let text: String = database.query_row("SELECT text FROM report", [], |row| row.get(0))?;
     println!("the database says: {text}");

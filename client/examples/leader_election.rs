@@ -1,5 +1,5 @@
-//! Several processes campaign, and one of them leads. Start three, then end the elected leader with `kill -9`, SIGTERM
-//! or Ctrl-C: the next one leads.
+//! Several processes campaign, and one of them leads. Start three, then stop the leader with `kill -9`, SIGTERM
+//! or Ctrl-C: the next candidate takes over.
 //! `cargo run --example leader_election -- LEASE_SECONDS`
 
 use std::time::Duration;
@@ -9,14 +9,14 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // A candidate retries for ever, and logs why: wrong credentials, for example.
+    // A candidate retries indefinitely, and logs why: wrong credentials, for example.
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let client = Client::from_env_with_credentials()?;
     let seconds = std::env::args().nth(1).map_or(Ok(15), |seconds| seconds.parse())?;
-    // Real programs publish the address at which others find the elected leader.
+    // A real application would publish the leader's address.
     let data = format!("pid {}", std::process::id());
     let election = client.election("example").duration(Duration::from_secs(seconds)).data(data);
-    // After a panic the lease expires, which gives the threads of the work time to stop.
+    // After a panic the lease expires, which gives the work's threads time to stop.
     let election = election.release_on_panic(false).build()?;
     println!("{} campaigns", election.holder());
 

@@ -1,4 +1,4 @@
-//! Shows which nodes are alive, and each change, until Ctrl-C. The example `heartbeat` adds nodes.
+//! Shows which nodes are alive, and each change, until Ctrl-C. The `heartbeat` example adds nodes.
 //! `cargo run --example nodes -- zone=a`
 
 use tenure_client::{Client, NodeCondition};
@@ -9,12 +9,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let selector = std::env::args().nth(1).unwrap_or_default();
     let mut nodes = client.nodes().selector(selector).watch().await?;
     let mut view = nodes.view();
-    // The whole loop uses one future. With a new one in each round, a signal in between would be missed.
+    // Creating this future inside the loop would miss a signal between iterations.
     let mut ctrl_c = Box::pin(tokio::signal::ctrl_c());
     loop {
         println!("revision {}", view.revision);
         if let Some(error) = &view.error {
-            println!("  this view may be old: {error}");
+            println!("  this view may be stale: {error}");
         }
         for node in &view.nodes {
             match node.condition {

@@ -1,4 +1,4 @@
-//! Makes the report of today, unless another machine has made it. Run it twice.
+//! Creates today's report, unless another machine already has. Run it twice.
 //! `cargo run --example once`
 
 use std::time::{Duration, UNIX_EPOCH};
@@ -10,13 +10,13 @@ const DAY: u64 = 24 * 3600;
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::from_env_with_credentials()?;
-    // All machines name the same due time, which usually comes from your scheduler.
+    // All machines must use the same scheduled time, which usually comes from your scheduler.
     let due = UNIX_EPOCH + Duration::from_secs(UNIX_EPOCH.elapsed()?.as_secs() / DAY * DAY);
     let Some(run) = client.lease("daily-report").once(due).await? else {
         println!("the report is done already");
         return Ok(());
     };
-    // The job is overdue if nobody makes that run.
+    // The job becomes overdue if that run does not happen.
     run.set_next_due(due + Duration::from_secs(DAY));
     tokio::select! {
         rows = report(run.token()) => {
@@ -25,7 +25,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             run.set_result(result);
             run.complete().await?;
         }
-        // A standby makes the run again.
+        // A standby retries the run.
         reason = run.lost() => println!("stop: {reason}"),
     }
     run.release().await?;

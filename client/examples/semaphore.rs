@@ -1,5 +1,5 @@
-//! Works in one of two places, and leaves early when it is asked to. Start it three times to see the queue, and run
-//! `tenure yield gpus:0` to make room.
+//! Holds one of two permits, and releases it early on request. Start it three times to see the queue, and run
+//! `tenure yield gpus:0` to free a permit.
 //! `cargo run --example semaphore`
 
 use std::time::Duration;
@@ -15,7 +15,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         () = tokio::time::sleep(Duration::from_secs(60)) => println!("the work is done"),
         // The lease is still held, so there is time to save the work.
         () = gpu.yield_requested() => println!("asked to yield, with {:?} left", gpu.yield_in().unwrap_or_default()),
-        // Returns before anybody else can be granted this place.
+        // Returns before the permit expires. After a revocation or forced deletion, rely on the token.
         reason = gpu.lost() => println!("stop: {reason}"),
     }
     gpu.release().await?;

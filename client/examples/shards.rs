@@ -1,4 +1,4 @@
-//! Works on its part of eight shards until Ctrl-C. Start it several times to see the shards move.
+//! Works on its share of eight shards until Ctrl-C. Start it several times to see the shards move.
 //! `cargo run --example shards`
 
 use std::time::Duration;
@@ -27,9 +27,9 @@ async fn consume(shard: Lease) -> Result<(), Error> {
     let number = shard.number().unwrap_or_default();
     println!("working on shard {number} with token {}", shard.token());
     tokio::select! {
-        // The shard is still held, so there is time to finish the work that has begun.
+        // The shard is still held, so there is time to finish the work in progress.
         () = shard.yield_requested() => println!("shard {number} has drained"),
-        // Returns before anybody else can be granted this shard.
+        // Returns before the shard expires. After a revocation, forced deletion or reclaim, rely on the token.
         reason = shard.lost() => println!("stop shard {number}: {reason}"),
     }
     shard.release().await

@@ -269,7 +269,7 @@ fn snapshot(NodesView { revision, nodes, error }: NodesView) -> Snapshot {
 
 #[deprecated(note = "use `NodesBuilder`")]
 #[derive(Clone, Debug)]
-#[must_use = "nothing is watched before `open`"]
+#[must_use = "nothing is watched until you call `open`"]
 pub struct MembersBuilder(NodesBuilder);
 
 impl MembersBuilder {
@@ -282,7 +282,7 @@ impl MembersBuilder {
     }
 }
 
-#[deprecated(note = "use `Nodes`, which `Client::nodes` makes")]
+#[deprecated(note = "use `Nodes`, which `Client::nodes` creates")]
 #[derive(Debug)]
 pub struct Members(Nodes);
 

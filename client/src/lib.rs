@@ -1,6 +1,6 @@
-//! The Rust SDK of Tenure: leases that renew themselves, leader election and heartbeats.
+//! The Rust SDK for Tenure: automatically renewed leases, leader election and heartbeats.
 //!
-//! Start with a [`Client`]. It connects to any replica of the cluster, and moves on when that one fails:
+//! Start with a [`Client`]. It connects to any replica of the cluster, and fails over to another one if necessary:
 //!
 //! ```no_run
 //! use tenure_client::Client;
@@ -8,21 +8,21 @@
 //! # fn main() -> Result<(), tenure_client::Error> {
 //! // Reads TENURE_ENDPOINTS, TENURE_CA, TENURE_CERT and TENURE_KEY. The default is `tenured dev` on this machine.
 //! let client = Client::from_env_with_credentials()?;
-//! // Names them itself, with all other settings.
+//! // Or sets the endpoints explicitly. The builder also has all other settings.
 //! let client = Client::builder().endpoints(["a.example:7400", "b.example:7400"]).build()?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! # A lock
-//! [`Client::lease`] waits for a lease and returns a handle, which renews it in the background:
+//! # Locks
+//! [`Client::lease`] waits for a lease, and returns a handle that renews it in the background:
 //!
 //! ```no_run
 //! # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
 //! let lease = client.lease("nightly-report").acquire().await?;
 //! tokio::select! {
 //!     () = write_report(lease.token()) => println!("done"),
-//!     // Returns before anybody else can hold the lease, unless it is revoked, force-deleted or reclaimed.
+//!     // Returns before another client can hold the lease, unless it is revoked, force-deleted or reclaimed.
 //!     reason = lease.lost() => println!("stop working: {reason}"),
 //! }
 //! lease.release().await?;
@@ -31,13 +31,17 @@
 //! # async fn write_report(token: u64) {}
 //! ```
 //!
-//! The [token](Lease::token) grows with every grant. Send it with every write, so that the receiver can refuse a holder
-//! that was paused and writes too late; [`FencedWriter`] does this for files.
+//! If renewals fail, the SDK reports the loss before the lease expires. However, a revocation, forced deletion or
+//! reclaim can grant the lease to another client before the holder finds out. A holder that was paused can also write
+//! too late.
 //!
-//! # Several holders, several leases, and stepping down
-//! A [`limit`](LeaseBuilder::limit) makes a semaphore, and [`shared`](LeaseBuilder::shared) a reader.
-//! [`Client::acquire_all`] takes several leases without deadlock. A holder that names a [`drain`](LeaseBuilder::drain)
-//! time agrees to yield to a waiter of higher [`priority`](LeaseBuilder::priority):
+//! The [fencing token](Lease::token) protects your resources in these cases. It increases with every grant. Send it
+//! with every write, so that the receiver can reject a former holder. [`FencedWriter`] does this for files.
+//!
+//! # Semaphores, read locks and yielding
+//! Set a [`limit`](LeaseBuilder::limit) for a semaphore, or [`shared`](LeaseBuilder::shared) for a read lock.
+//! [`Client::acquire_all`] acquires several leases without deadlock. A holder that sets a
+//! [`drain`](LeaseBuilder::drain) time agrees to yield to a waiter with a higher [`priority`](LeaseBuilder::priority):
 //!
 //! ```no_run
 //! # use std::time::Duration;
@@ -55,11 +59,11 @@
 //! ```
 //!
 //! # Shards and scheduled runs
-//! [`LeaseBuilder::shard_group`] joins workers among whom the cluster divides shards, and gives each shard as a lease.
-//! [`LeaseBuilder::once`] gives the run of a due time to one of several machines, until one has completed it.
+//! [`LeaseBuilder::shard_group`] joins a group of workers. The cluster distributes shards among them, and each shard is
+//! a lease. [`LeaseBuilder::once`] grants a scheduled run to one machine at a time, until one of them completes it.
 //!
-//! # An election
-//! [`LeaderElection::run_until`] runs your work whenever this process leads, until a shutdown:
+//! # Leader election
+//! [`LeaderElection::run_until`] runs your work whenever this process is the leader, until shutdown:
 //!
 //! ```no_run
 //! # async fn example(client: tenure_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -77,10 +81,10 @@
 //! # async fn write_report(token: u64) {}
 //! ```
 //!
-//! [`LeaderElection::observe`] watches who leads. [`testing::TestServer`] starts a real server for your tests.
+//! [`LeaderElection::observe`] watches for leader changes. [`testing::TestServer`] starts a real server for your tests.
 //!
-//! # A heartbeat
-//! [`Client::heartbeat`] shows others that a node is alive, and [`Client::nodes`] is their view of all nodes:
+//! # Heartbeats
+//! [`Client::heartbeat`] reports that a node is alive, and [`Client::nodes`] provides a live view of all nodes:
 //!
 //! ```no_run
 //! # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
@@ -95,35 +99,42 @@
 //! ```
 //!
 //! # Handover after a crash
-//! If `TENURE_GUARD` names the socket of a `tenure guard` process, the SDK registers its requests there. The guard ends
-//! them as soon as this process has died, so successors do not wait for the leases to expire. An absent or frozen guard
-//! fails and delays no call. [`ElectionStatus::guarded`] shows the state, and [`LeaseBuilder::guarded`] opts out.
+//! If `TENURE_GUARD` is set to the socket of a `tenure guard` process, the SDK registers its requests with that guard.
+//! The guard ends them as soon as this process dies, so successors do not have to wait for the leases to expire. A
+//! missing or frozen guard never fails or delays a call. [`ElectionStatus::guarded`] shows the state, and
+//! [`LeaseBuilder::guarded`] lets you opt out.
 //!
-//! # Single calls
-//! [`Client::get`], [`list`](Client::list), [`watch`](Client::watch), [`put`](Client::put),
-//! [`delete`](Client::delete), [`release`](Client::release), [`revoke`](Client::revoke),
-//! [`request_yield`](Client::request_yield) and [`history`](Client::history) are sent when they are awaited.
-//! [`Client::cluster`] shows and changes the members of the cluster. [`safe_name()`] makes a lease name of any string.
+//! # Individual requests
+//! [`Client::get`], [`list`](Client::list), [`watch`](Client::watch), [`put`](Client::put), [`delete`](Client::delete),
+//! [`release`](Client::release), [`revoke`](Client::revoke), [`request_yield`](Client::request_yield) and
+//! [`history`](Client::history) return requests that are sent when you await them. [`Client::cluster`] shows and
+//! changes the cluster's membership. [`safe_name()`] converts any string to a valid lease name.
 //!
 //! # Security
-//! [`ClientBuilder::tls`] encrypts connections, and shows the certificate of this client to servers.
-//! [`ClientBuilder::token_file`] sends a token with every call. Replaced files are used without a restart.
-//! [`ClientBuilder::credentials_from_env`] takes both from the environment. [`Client::who_am_i`] and
-//! [`Client::check_access`] tell what the cluster makes of them.
+//! [`ClientBuilder::tls`] encrypts connections and presents a client certificate. [`ClientBuilder::token_file`] sends a
+//! token with every request. The SDK reloads these files without a restart. [`ClientBuilder::credentials_from_env`]
+//! reads both settings from the environment. [`Client::who_am_i`] and [`Client::check_access`] return the client's
+//! identity and permissions.
 //!
 //! # Errors
-//! Every call ends by the [request timeout](ClientBuilder::request_timeout). The variant of an [`Error`] tells what you
-//! may conclude: the call was refused, it was not applied, its outcome is unknown, or it was wrong.
+//! Every call finishes within the [request timeout](ClientBuilder::request_timeout). The variant of an [`Error`] shows
+//! what happened: the request was rejected, was not applied, has an unknown outcome, or was invalid.
+//!
+//! Any read can fail with these errors:
+//!
+//! - [`Error::NotApplied`] if no replica responds within the request timeout.
+//! - [`Error::Refused`] if the cluster rejects the request, for example because a permission is missing.
+//! - [`Error::Misuse`] if the request is invalid.
 //!
 //! # Features
-//! - `raw`: the generated messages of the API (`v1`), the calls that take them (`Client::raw`), and a way to make
-//!   connections yourself (`ClientBuilder::dial`). They depend on the versions of `tonic` and `prost` that this crate
-//!   uses, and change with them.
+//! - `raw`: the generated protobuf messages (`v1`), the calls that use them (`Client::raw`), and custom connections
+//!   (`ClientBuilder::dial`). These depend on this crate's versions of `tonic` and `prost`, and change with them.
 //!
 //! # Platforms
-//! Linux, where the crate is tested, and macOS. The module [`clock`] says why there are no others.
+//! The crate supports Linux, where it is tested, and macOS. The [`clock`] module explains why it supports no other
+//! platforms.
 //!
-//! The SDK logs with [`tracing`](https://docs.rs/tracing).
+//! The SDK logs through [`tracing`](https://docs.rs/tracing).
 
 // **Invariant**: no file but `clock` reads a clock, no file but `random` draws random numbers, and the crate has no
 // code of the server or of the lease table. Each log line names its target, so that filters do not depend on folders.
@@ -206,7 +217,7 @@ pub use raw::{
     renew::{RenewStream, Renewal},
     watch::WatchStream,
 };
-/// The generated messages of the API.
+/// The generated protobuf messages of the API.
 #[cfg(feature = "raw")]
 pub use tenure_proto::v1;
 

@@ -1,6 +1,6 @@
-//! A real server for the tests of an application.
+//! A real server for your application's tests.
 //!
-//! [`TestServer`] runs the binary `tenured`, so your application does not compile the server.
+//! [`TestServer`] runs the `tenured` binary, so your application does not need to compile the server.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -50,19 +50,20 @@ struct Ready {
 }
 
 impl TestServer {
-    /// Starts the binary that the variable `TENURED` names, or else `tenured` on the `PATH`. Blocks until it is ready.
+    /// Starts the binary at `TENURED`, or `tenured` from the `PATH` if that variable is unset. Blocks until the server
+    /// is ready.
     ///
     /// # Errors
-    /// The binary is missing, fails to start, or is not ready within 30 s.
+    /// Fails if the binary is missing, cannot start, or is not ready within 30 s.
     pub fn start() -> io::Result<Self> {
         let binary = std::env::var_os("TENURED").filter(|path| !path.is_empty());
         Self::start_binary(binary.unwrap_or_else(|| "tenured".into()))
     }
 
-    /// Starts this binary, as [`TestServer::start`] does.
+    /// Like [`TestServer::start`], but starts this binary.
     ///
     /// # Errors
-    /// The errors of [`TestServer::start`].
+    /// The same errors as [`TestServer::start`].
     pub fn start_binary(binary: impl AsRef<Path>) -> io::Result<Self> {
         let binary = binary.as_ref();
         let explain = |error: io::Error| {
@@ -76,34 +77,34 @@ impl TestServer {
         Ok(Self { process, ready })
     }
 
-    /// Returns the gRPC address, which is the value of `TENURE_ENDPOINTS` for a process that the test starts.
+    /// Returns the gRPC address. Use it as `TENURE_ENDPOINTS` for a process that your test starts.
     #[must_use]
     pub fn endpoint(&self) -> &str {
         &self.ready.endpoint
     }
 
-    /// Returns the URL of the JSON API, which is the value of `TENURE_URLS` for the other SDKs.
+    /// Returns the URL of the JSON API. Use it as `TENURE_URLS` for the other SDKs.
     #[must_use]
     pub fn url(&self) -> &str {
         &self.ready.url
     }
 
-    /// Returns a new client of this server. It ignores the environment.
+    /// Returns a new client for this server. It ignores the environment.
     #[must_use]
     pub fn client(&self) -> Client {
         self.client_builder().build().expect("the server has printed a valid endpoint")
     }
 
-    /// Returns a builder for a client of this server, to set timeouts, for example.
+    /// Returns a client builder for this server, so that you can change settings such as timeouts.
     pub fn client_builder(&self) -> ClientBuilder {
         Client::builder().endpoints([self.endpoint()]).guarded(false)
     }
 
-    /// Takes the lease `NAME` or `NAMESPACE/NAME` away from its holder, and returns the revoked token. The next waiter
-    /// gets the lease at once, and the holder notices at its next renewal.
+    /// Revokes the lease `NAME` or `NAMESPACE/NAME`, and returns the revoked token. The next waiter gets the lease
+    /// immediately, and the old holder finds out at its next renewal.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the lease has no holder; otherwise the errors of [`Client::revoke`].
+    /// [`Error::Refused`] if the lease has no holder. Otherwise, the same errors as [`Client::revoke`].
     pub async fn revoke(&self, lease: &str) -> Result<u64, Error> {
         let (namespace, name) = lease.split_once('/').unwrap_or((DEFAULT_NAMESPACE, lease));
         let token = self.client().revoke(name).namespace(namespace).await?;
@@ -111,18 +112,18 @@ impl TestServer {
         token.ok_or_else(|| Error::refused(format!("revoke {namespace}/{name}"), message.into()))
     }
 
-    /// Makes the cluster unreachable until [`TestServer::resume`]: connections stay open, and get no response.
+    /// Makes the cluster unresponsive until [`TestServer::resume`]. Connections stay open, but receive no responses.
     ///
     /// # Errors
-    /// The signal cannot be sent.
+    /// Fails if the signal cannot be sent.
     pub fn pause(&self) -> io::Result<()> {
         Ok(kill_process(Pid::from_child(&self.process), Signal::STOP)?)
     }
 
-    /// Makes the cluster reachable again, with all its leases.
+    /// Resumes the cluster, with all its leases.
     ///
     /// # Errors
-    /// The signal cannot be sent.
+    /// Fails if the signal cannot be sent.
     pub fn resume(&self) -> io::Result<()> {
         Ok(kill_process(Pid::from_child(&self.process), Signal::CONT)?)
     }

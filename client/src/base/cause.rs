@@ -5,7 +5,7 @@
 pub(crate) const REQUIRES_TLS: &str = "the server requires TLS";
 pub(crate) const WITHOUT_TLS: &str = "the server does not use TLS";
 pub(crate) const OWN_CERTIFICATE: &str = "certificate of this client";
-pub(crate) const OTHER_SERVER_ID: &str = "must have the one SPIFFE id";
+pub(crate) const OTHER_SERVER_ID: &str = "must have exactly one SPIFFE id, matching";
 pub(crate) const CERTIFICATE_IS_NOT: &str = "the server's certificate is not";
 
 /// The metadata that marks the status of a call which was not sent for lack of a token.

@@ -1,14 +1,14 @@
-//! The clocks that leases are measured with. This is the only file of the crate that reads one; everything else is
-//! handed a [`Clock`].
+//! The clocks that measure leases. No other module of this crate reads a clock: they all receive a [`Clock`].
 //!
-//! A holder must never rely on its lease for longer than the raft leader waits. So from each reading to the next, the
-//! holder adds up the larger progress of two clocks, where the raft leader adds up the smaller one.
+//! A holder must never rely on its lease for longer than the Raft leader waits before expiring it. Both read two
+//! clocks. Between two readings, the holder counts the larger of the two elapsed times, and the Raft leader counts the
+//! smaller.
 //!
 //! # Platforms
-//! On Linux the two clocks are `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC_RAW`. macOS has one clock that counts suspend and
-//! is never adjusted, also named `CLOCK_MONOTONIC_RAW`, and both readings come from it. The crate is tested on Linux
-//! only. On other platforms it does not compile: a clock that stands still during suspend would let a holder believe in
-//! a lease that is gone.
+//! On Linux, the two clocks are `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC_RAW`. On macOS, both readings come from
+//! `CLOCK_MONOTONIC_RAW`, which there includes time spent in suspend and is never adjusted. The crate is tested only on
+//! Linux. It does not compile on other platforms, because a clock that stops during suspend would let a holder rely on
+//! an expired lease.
 
 use std::{
     fmt,
@@ -16,36 +16,37 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-/// A source of elapsed time. Simulators and tests have their own.
+/// A source of elapsed time. Simulators and tests can provide their own implementation.
 pub trait Clock: Send + Sync + fmt::Debug + 'static {
-    /// Reads two clocks that err in different ways: suspend may stop one of them, and slewing may bend the other.
+    /// Reads two clocks that have different weaknesses: one may stop during suspend, and the other may be slewed.
     fn readings(&self) -> Readings;
 
-    /// Tells whether this clock follows real time. Only then does the SDK also read it from its timer thread, which
-    /// protects leases from a blocked runtime, and which would make a simulation nondeterministic. Default: no.
+    /// Returns whether this clock follows real time. If it does, the SDK also reads it from its timer thread. That
+    /// protects leases from a blocked runtime, but would make a simulation nondeterministic. Default: `false`.
     fn follows_real_time(&self) -> bool {
         false
     }
 }
 
-/// The readings of two clocks at one time, in nanoseconds since arbitrary origins.
+/// Simultaneous readings of two clocks, in nanoseconds since arbitrary origins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Readings {
-    /// The clock that counts suspend, on Linux `CLOCK_BOOTTIME`.
+    /// The clock that includes time spent in suspend: `CLOCK_BOOTTIME` on Linux.
     pub boottime_ns: u64,
-    /// The clock that NTP does not slew, on Linux `CLOCK_MONOTONIC_RAW`.
+    /// The clock that NTP does not slew: `CLOCK_MONOTONIC_RAW` on Linux.
     pub monotonic_raw_ns: u64,
 }
 
 impl Readings {
-    /// Returns the longest time that may have passed since `earlier`: the larger progress of the two clocks.
+    /// Returns the longest time that may have passed since `earlier`, which is the larger of the two clocks' elapsed
+    /// times.
     #[must_use]
     pub fn elapsed_max(self, earlier: Self) -> Duration {
         let boottime = self.boottime_ns.saturating_sub(earlier.boottime_ns);
         Duration::from_nanos(boottime.max(self.monotonic_raw_ns.saturating_sub(earlier.monotonic_raw_ns)))
     }
 
-    /// Returns the readings of both clocks `duration` later.
+    /// Returns these readings with `duration` added to both clocks.
     #[must_use]
     pub fn plus(self, duration: Duration) -> Self {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
@@ -55,7 +56,7 @@ impl Readings {
         }
     }
 
-    /// Returns the time that is certainly left until `deadline`: zero as soon as either clock has reached it.
+    /// Returns the shortest time that may remain until `deadline`. This is zero once either clock has reached it.
     #[must_use]
     pub fn until(self, deadline: Self) -> Duration {
         let boottime = deadline.boottime_ns.saturating_sub(self.boottime_ns);
@@ -63,7 +64,7 @@ impl Readings {
     }
 }
 
-/// The clocks of this machine.
+/// This machine's clocks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 

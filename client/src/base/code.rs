@@ -2,43 +2,44 @@
 
 use std::fmt;
 
-/// The kind of a failure, as gRPC names them.
+/// The gRPC status code of a failure.
 ///
-/// To decide what to do next, look at the variant of [`Error`](crate::Error) and at its reason first: they say more.
+/// To decide how to handle a failure, check the variant of [`Error`](crate::Error) and its reason first, because they
+/// are more specific.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Code {
     /// The call was cancelled.
     Cancelled,
-    /// The kind of failure is not known.
+    /// The cause of the failure is unknown.
     Unknown,
-    /// The request breaks a rule.
+    /// The request is invalid.
     InvalidArgument,
-    /// There was no answer in time.
+    /// No response arrived in time.
     DeadlineExceeded,
-    /// There is no such lease or member.
+    /// The lease or member does not exist.
     NotFound,
-    /// The lease exists already.
+    /// The lease already exists.
     AlreadyExists,
-    /// The caller may not do this.
+    /// The caller lacks the required permission.
     PermissionDenied,
-    /// A limit is reached.
+    /// A limit has been reached.
     ResourceExhausted,
-    /// The state of the lease or of the cluster forbids the call.
+    /// The state of the lease or the cluster does not allow the request.
     FailedPrecondition,
-    /// Another change came first.
+    /// The request conflicts with a concurrent change.
     Aborted,
-    /// The revision is not remembered any more.
+    /// The revision has been compacted.
     OutOfRange,
-    /// The server does not know the call.
+    /// The server does not support the call.
     Unimplemented,
-    /// The server or the transport failed in a way that should not happen.
+    /// The server or the transport failed unexpectedly.
     Internal,
-    /// No connection could be made, or the replica cannot serve the call now.
+    /// The client cannot connect, or the replica cannot currently serve the request.
     Unavailable,
-    /// Data is damaged.
+    /// Data is corrupt.
     DataLoss,
-    /// The caller is not known to the server.
+    /// The server could not authenticate the caller.
     Unauthenticated,
 }
 

@@ -17,29 +17,29 @@ use crate::base::{
     outage::{PORT_ADVICE, is_wrong_setting},
 };
 
-/// The failure of a call.
+/// The error that a call returns.
 ///
-/// The variant tells what you may conclude, [`Error::reason`] tells the cause, and the text says what to do.
+/// The variant shows whether the request may have taken effect, [`Error::reason`] identifies the cause, and the message
+/// says what to do.
 #[non_exhaustive]
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The cluster refused the call, and nothing changed. The same call gets the same answer until something else
+    /// The cluster rejected the request, and nothing changed. A retry gets the same response until something else
     /// changes.
     #[error("{0}")]
     Refused(Box<Failure>),
-    /// Nothing changed, and it is safe to send the call again. The client has tried all endpoints until the request
-    /// timeout.
+    /// Nothing changed, and it is safe to retry. The client has already tried all endpoints until the request timeout.
     #[error("{lead}{0}; nothing was changed, so it is safe to try again", lead = Lead(.0))]
     NotApplied(Box<Failure>),
-    /// The call may have taken effect or not. Read the lease before you send the call again.
-    #[error("{lead}{0}; it may or may not have happened: look before trying again", lead = Lead(.0))]
+    /// The request may or may not have taken effect. Read the lease before you retry.
+    #[error("{lead}{0}; it may or may not have happened, so check the current state before you retry", lead = Lead(.0))]
     OutcomeUnknown(Box<Failure>),
-    /// The call itself is wrong: a field is out of range, an endpoint is no address, or the server does not know the
-    /// call.
+    /// The call is invalid. For example, a field is out of range, an endpoint is not an address, or the server does not
+    /// support the call.
     #[error("{0}")]
     Misuse(Box<Failure>),
-    /// A watch cannot go on, because changes were missed that the cluster does not remember. List again, and watch from
-    /// the revision of that list.
+    /// A watch cannot resume, because the changes that it missed have been compacted. List the leases again, and watch
+    /// from the revision of that list.
     #[error("{0}")]
     Relist(Box<Failure>),
 }
@@ -48,21 +48,21 @@ pub enum Error {
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The call, such as `renew` or `acquire default/job`.
+    /// The call that failed, such as `renew` or `acquire default/job`.
     pub call: String,
-    /// The endpoint that was tried last; empty if there was none.
+    /// The last endpoint that was tried, or empty if none was tried.
     pub endpoint: String,
-    /// The kind of failure. A connection that could not be made is [`Code::Unavailable`].
+    /// The status code. A failure to connect is [`Code::Unavailable`].
     pub code: Code,
-    /// The explanation for people.
+    /// A human-readable explanation.
     pub message: String,
-    /// The stable reason that the replica gave, such as `LEASE_NOT_FOUND`. The page docs/errors.md lists all reasons.
+    /// The stable reason code from the replica, such as `LEASE_NOT_FOUND`. See docs/errors.md for all reasons.
     pub reason: Option<String>,
-    /// The details of the reason, by name.
+    /// Additional details about the reason, as key-value pairs.
     pub metadata: BTreeMap<String, String>,
-    /// The shortest time to wait before another attempt, if the replica named one.
+    /// The minimum delay before a retry, if the replica specified one.
     pub retry_after: Option<Duration>,
-    /// The fields of the request that are wrong, each with what is wrong with it.
+    /// The invalid fields of the request, each with a description of the problem.
     pub violations: Vec<(String, String)>,
     /// The failures of earlier attempts, as pairs of endpoint and message.
     pub earlier: Vec<(String, String)>,
@@ -85,32 +85,31 @@ pub struct Failure {
 }
 
 impl Error {
-    /// Tells whether it is safe, and may help, to send the same call again.
+    /// Returns whether a retry is safe and might succeed.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::NotApplied(_))
     }
 
-    /// Tells whether the call may have taken effect.
+    /// Returns whether the request may have taken effect.
     #[must_use]
     pub fn outcome_unknown(&self) -> bool {
         matches!(self, Self::OutcomeUnknown(_))
     }
 
-    /// Returns the stable reason that a replica gave, such as `LEASE_NOT_FOUND`. The page docs/errors.md lists all
-    /// reasons.
+    /// Returns the stable reason code from the replica, such as `LEASE_NOT_FOUND`. See docs/errors.md for all reasons.
     #[must_use]
     pub fn reason(&self) -> Option<&str> {
         self.failure().reason.as_deref()
     }
 
-    /// Returns the kind of failure.
+    /// Returns the status code.
     #[must_use]
     pub fn code(&self) -> Code {
         self.failure().code
     }
 
-    /// Returns the details.
+    /// Returns the details of the failure.
     #[must_use]
     pub fn failure(&self) -> &Failure {
         match self {
@@ -159,7 +158,7 @@ impl Error {
 /// The domain of every `google.rpc.ErrorInfo` that a replica sends.
 const DOMAIN: &str = "tenure.dev";
 
-const NO_MAJORITY: &str = "no majority: no reachable replica has a Raft leader";
+const NO_MAJORITY: &str = "no quorum: no reachable replica has a Raft leader";
 
 const TLS_CAUSES: [Cause; 6] = [
     Cause::ServerRequiresTls,
@@ -372,7 +371,7 @@ impl fmt::Display for Failure {
             write!(f, "; {field}: {description}")?;
         }
         if self.always_closed {
-            write!(f, "; connections are closed without an answer, so check that you {PORT_ADVICE}")?;
+            write!(f, "; connections are closed without a response, so check that you {PORT_ADVICE}")?;
         }
         if let Some(after) = self.retry_after {
             write!(f, " (try again in {after:?})")?;
@@ -380,10 +379,10 @@ impl fmt::Display for Failure {
         let (same, others): (Vec<_>, Vec<_>) = self.earlier.iter().partition(|(_, message)| *message == self.message);
         if !same.is_empty() {
             let endpoints: Vec<&str> = same.iter().map(|(endpoint, _)| endpoint.as_str()).collect();
-            write!(f, " (the same at {})", endpoints.join(", "))?;
+            write!(f, " (same error at {})", endpoints.join(", "))?;
         }
         for (i, (endpoint, message)) in others.iter().enumerate() {
-            write!(f, "{}{endpoint}: {message}", if i == 0 { " (before that: " } else { ", " })?;
+            write!(f, "{}{endpoint}: {message}", if i == 0 { " (earlier attempts: " } else { ", " })?;
         }
         if !others.is_empty() {
             f.write_str(")")?;
@@ -466,9 +465,9 @@ mod tests {
         let error = Error::NotApplied(Box::new(failure));
         assert_eq!(
             error.to_string(),
-            "no majority: no reachable replica has a Raft leader. Details: \
+            "no quorum: no reachable replica has a Raft leader. Details: \
              acquire default/job at 127.0.0.1:7400: no raft leader \
-             (before that: 127.0.0.1:7410: cannot connect: refused); \
+             (earlier attempts: 127.0.0.1:7410: cannot connect: refused); \
              nothing was changed, so it is safe to try again"
         );
         assert_eq!(error.reason(), Some("NO_RAFT_LEADER"));
@@ -494,7 +493,8 @@ mod tests {
         failure.earlier = [("b:1", "no raft leader"), ("c:1", "cannot connect: refused"), ("d:1", "no raft leader")]
             .map(|(at, text)| (at.into(), text.into()))
             .into();
-        let text = "acquire default/job at 127.0.0.1:7400: no raft leader (the same at b:1, d:1) (before that: c:1: cannot connect: refused)";
+        let text = "acquire default/job at 127.0.0.1:7400: no raft leader (same error at b:1, d:1) \
+                    (earlier attempts: c:1: cannot connect: refused)";
         assert_eq!(failure.to_string(), text);
     }
 

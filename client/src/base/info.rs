@@ -6,111 +6,113 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// The data of a lease.
+/// A snapshot of a lease.
 ///
-/// Times other than due times are those of the raft leader's wall clock. They are for people: Tenure decides nothing
-/// by them.
+/// All timestamps except scheduled times come from the Raft leader's wall clock. They are informational: Tenure bases
+/// no decisions on them.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseInfo {
     /// The namespace of the lease.
     pub namespace: String,
-    /// The name of the lease in its namespace. A sublease is named `NAME:NUMBER`.
+    /// The name of the lease within its namespace. A permit, read lock or shard (a sublease) is named `NAME:NUMBER`.
     pub name: String,
-    /// The id of this lease. A lease that is deleted and created again gets another one.
+    /// The unique id of this lease. A lease that is deleted and created again gets a new id.
     pub uid: String,
-    /// The labels, by which selectors choose leases.
+    /// The labels, which selectors match.
     pub labels: BTreeMap<String, String>,
-    /// The annotations, for other programs and for people.
+    /// The annotations, which store arbitrary metadata for tools and people.
     pub annotations: BTreeMap<String, String>,
     /// The state: free, held or expired.
     pub state: LeaseState,
-    /// The present holder; empty unless the lease is held. It is `tenure.dev/shared` while subleases are held.
+    /// The current holder, or empty if the lease is not held. It is `tenure.dev/shared` while permits, read locks or
+    /// shards are held.
     pub holder: String,
-    /// The last holder; empty while the lease is held, and if it never was.
+    /// The previous holder. It is empty while the lease is held, and if the lease has never been held.
     pub last_holder: String,
-    /// The data that the newest holder published, such as its address.
+    /// The data that the latest holder published, such as its address.
     pub data: Vec<u8>,
-    /// The fencing token of the newest grant; 0 if there was none.
+    /// The fencing token of the latest grant, or 0 if the lease has never been granted.
     pub token: u64,
-    /// The duration of the newest grant or renewal.
+    /// The duration (TTL) of the latest grant or renewal.
     pub duration: Option<Duration>,
-    /// The time that the present hold lasts unless it is renewed. Set by reads and lists, and for the holder that is in
-    /// the way of an attempt.
+    /// The time until the lease expires unless it is renewed. Set by reads and lists, and when the lease's holder
+    /// blocks an acquire attempt.
     pub expires_in: Option<Duration>,
-    /// The time for which the lease is kept once nobody holds or waits for it. `None` if it is kept for ever.
+    /// How long the lease is stored once it has no holder and no waiters. `None` means indefinitely.
     pub retention: Option<Duration>,
-    /// The time at which the newest hold began.
+    /// When the latest holder acquired the lease.
     pub acquire_time: Option<SystemTime>,
-    /// The time of the newest grant or renewal.
+    /// The time of the latest grant or renewal.
     pub renew_time: Option<SystemTime>,
-    /// The time at which the lease was created.
+    /// When the lease was created.
     pub create_time: Option<SystemTime>,
-    /// The number of times that the lease went from one holder to another.
+    /// The number of times that the lease has passed from one holder to another.
     pub transitions: u64,
     /// The number of waiters in the queue.
     pub waiters: u32,
     /// The revision of the last change other than a renewal.
     pub revision: u64,
-    /// The revision of the last change, renewals included.
+    /// The revision of the last change, including renewals.
     pub renew_revision: u64,
     /// The revision that created the lease.
     pub create_revision: u64,
-    /// The last 8 holds, the newest first. Set by [`Client::get`](crate::Client::get) only.
+    /// The last 8 ownership periods, newest first. Set only by [`Client::get`](crate::Client::get).
     pub recent_holds: Vec<HoldInfo>,
-    /// The first 100 waiters, in order. Set with [`GetLease::include_queue`](crate::GetLease::include_queue) only.
+    /// The first 100 waiters, in queue order. Set only with
+    /// [`GetLease::include_queue`](crate::GetLease::include_queue).
     pub queue: Vec<Waiter>,
-    /// The number of a sublease, from 0. `None` for any other lease.
+    /// The number of a permit, read lock or shard, starting at 0. `None` for any other lease.
     pub number: Option<u32>,
-    /// The number of subleases of this lease that are held.
+    /// The number of this lease's permits, read locks or shards that are held.
     pub subleases: u32,
-    /// The share with which a sublease is held.
+    /// The share with which a permit or read lock is held.
     pub share: Option<Share>,
-    /// The priority with which the present holder has asked.
+    /// The priority of the current holder's request.
     pub priority: i64,
-    /// The time for which the present hold can still be renewed. `None` unless its holder was asked to yield.
+    /// How much longer the current holder can renew the lease. `None` unless it has been asked to yield.
     pub yield_in: Option<Duration>,
-    /// The number of shards in the group, for a lease that workers use and for its shards that are held; otherwise 0.
+    /// The number of shards in the group. Set on the group's lease and on its held shards, and 0 otherwise.
     pub shards: u32,
-    /// The due time of the run for which the present holder has asked.
+    /// The scheduled time of the run that the current holder requested.
     pub due_time: Option<SystemTime>,
-    /// The newest due time that was completed.
+    /// The latest scheduled time whose run has been completed.
     pub done_until: Option<SystemTime>,
-    /// The newest result of a hold. Of a job, only runs count.
+    /// The latest result that a holder reported. For a job, only runs count.
     pub last_result: Option<HoldResult>,
-    /// The number of failures in a row.
+    /// The number of consecutive failures.
     pub failures: u32,
-    /// The time at which the last success was reported.
+    /// When the last success was reported.
     pub last_success_time: Option<SystemTime>,
 }
 
-/// The part of a lease that one of several holders has, or asks for.
+/// The share of a semaphore or read lock that a client holds or requests.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Share {
-    /// The largest sum of the weights of all holders. `None` for a reader, which admits any number.
+    /// The maximum total weight of all holders. `None` for a read lock, which allows any number of readers.
     pub limit: Option<u32>,
-    /// The part of the limit that this holder takes; at least 1.
+    /// How much of the limit this holder uses. It is at least 1.
     pub weight: u32,
 }
 
-/// One place in the queue of a lease.
+/// A client in the queue for a lease.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Waiter {
-    /// The holder name with which the waiter has asked.
+    /// The holder name in the waiter's request.
     pub holder: String,
-    /// The time that it has waited so far. `None` if it began to wait before the cluster used version 6.
+    /// How long it has waited. `None` if it started waiting before cluster version 6.
     pub waited: Option<Duration>,
-    /// Set if its stream is gone. It keeps its place for 10 s, and is skipped until it comes back.
+    /// Whether its stream has disconnected. It keeps its queue position for 10 s, but is skipped until it reconnects.
     pub detached: bool,
-    /// The share for which it has asked. `None` if it waits for the whole lease.
+    /// The share that it requested. `None` if it is waiting for exclusive ownership.
     pub share: Option<Share>,
-    /// The priority with which it has asked.
+    /// The priority of its request.
     pub priority: i64,
-    /// Set if a yield or a release has named it as the successor.
+    /// Whether a yield or a release has designated it as the successor.
     pub successor: bool,
-    /// The due time of the run for which it waits.
+    /// The scheduled time of the run that it is waiting for.
     pub due_time: Option<SystemTime>,
 }
 
@@ -118,16 +120,16 @@ pub struct Waiter {
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum LeaseState {
-    /// Nobody holds the lease. It was never held, or its last holder released it.
+    /// The lease has no holder. It has never been held, or its last holder released it.
     #[default]
     Free,
-    /// Somebody holds the lease.
+    /// The lease has a holder.
     Held,
-    /// Nobody holds the lease. Its last hold ran out.
+    /// The lease has no holder, because it expired.
     Expired,
 }
 
-/// One hold of a lease, from a grant until its end.
+/// One period of ownership, from the grant until the release, expiry or revocation.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HoldInfo {
@@ -135,49 +137,49 @@ pub struct HoldInfo {
     pub holder: String,
     /// The fencing token.
     pub token: u64,
-    /// The time at which the hold began, by the raft leader's wall clock.
+    /// When ownership started, by the Raft leader's wall clock.
     pub acquire_time: Option<SystemTime>,
-    /// The time at which the hold ended, by the raft leader's wall clock. `None` while it lasts.
+    /// When ownership ended, by the Raft leader's wall clock. `None` while the lease is still held.
     pub end_time: Option<SystemTime>,
-    /// The reason why the hold ended. `None` while it lasts.
+    /// Why ownership ended. `None` while the lease is still held.
     pub end_reason: Option<EndReason>,
-    /// The revision that ended the hold; 0 while it lasts.
+    /// The revision at which ownership ended, or 0 while the lease is still held.
     pub end_revision: u64,
-    /// The client that was granted the lease, as the cluster authenticated it, such as `user:alice`. Empty if the
-    /// cluster did not authenticate its clients.
+    /// The authenticated user who was granted the lease, such as `user:alice`. Empty if the cluster did not
+    /// authenticate clients.
     pub principal: String,
-    /// The due time of the run for which the lease was held.
+    /// The scheduled time of the run for which the lease was held.
     pub due_time: Option<SystemTime>,
-    /// Set if this hold has completed its due time.
+    /// Whether this holder completed its scheduled run.
     pub done: bool,
-    /// The time at which a hold that ran out was granted or renewed last. `None` for other holds.
+    /// The time of the last grant or renewal, if the lease expired. Otherwise `None`.
     pub renew_time: Option<SystemTime>,
-    /// The result of its work, if the holder has reported one.
+    /// The result of the work, if the holder reported one.
     pub result: Option<HoldResult>,
 }
 
-/// The result of the work under a lease; see [`Lease::set_result`](crate::Lease::set_result).
+/// The result of the work done under a lease. See [`Lease::set_result`](crate::Lease::set_result).
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HoldResult {
     /// True for a failure, and false for a success.
     pub failed: bool,
-    /// A number of the holder's choice, such as an exit code.
+    /// A number that the holder chooses, such as an exit code.
     pub code: i32,
-    /// An explanation for people. Everybody who may read the lease sees it.
+    /// A human-readable explanation. It is visible to everyone who can read the lease.
     pub message: String,
 }
 
 impl HoldResult {
     const MAX_MESSAGE_BYTES: usize = 256;
 
-    /// Returns a success.
+    /// Creates a success result.
     #[must_use]
     pub fn success() -> Self {
         Self { failed: false, code: 0, message: String::new() }
     }
 
-    /// Returns a failure. The message is cut to 256 bytes.
+    /// Creates a failure result. The message is truncated to 256 bytes.
     #[must_use]
     pub fn failure(code: i32, message: impl Into<String>) -> Self {
         let mut message = message.into();
@@ -185,41 +187,41 @@ impl HoldResult {
         Self { failed: true, code, message }
     }
 
-    /// Returns a success for `Ok`, and otherwise a failure with the name of the error's type. The text of the error is
-    /// left out, because it may hold secrets.
+    /// Creates a success result for `Ok`, and otherwise a failure result with the name of the error's type. The error's
+    /// message is omitted, because it may contain secrets.
     #[must_use]
     pub fn of<T, E>(outcome: &Result<T, E>) -> Self {
         if outcome.is_ok() { Self::success() } else { Self::failure(0, std::any::type_name::<E>()) }
     }
 }
 
-/// The reason why a hold, or a place in a queue, ended.
+/// The reason why ownership ended, or why a waiter left the queue.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EndReason {
     /// The holder released the lease.
     Released,
-    /// The duration ran out without a renewal.
+    /// The lease was not renewed within its duration.
     Expired,
-    /// The same holder name acquired the lease again, with `reclaim`.
+    /// A client with the same holder name acquired the lease with `reclaim`.
     Reclaimed,
-    /// An operator revoked the hold, or deleted the lease by force.
+    /// An operator revoked or force-deleted the lease.
     Revoked,
-    /// A waiter was granted the lease, and did not renew it in time.
+    /// A waiter was granted the lease, but did not claim it with a renewal in time.
     Unclaimed,
-    /// The request was released before it arrived.
+    /// The release of the request arrived before the request itself, so it was not granted.
     Barred,
     /// The waiter was disconnected for too long.
     Detached,
-    /// The token is not known. It was never granted here, or its hold ended long ago.
+    /// The token is unknown. This cluster never granted it, or its ownership ended long ago.
     UnknownToken,
     /// The token belongs to another lease.
     WrongLease,
-    /// This version of the crate does not know the reason.
+    /// This version of the crate does not recognise the reason.
     Other,
     /// The holder was asked to yield, and its drain time has passed.
     Preempted,
-    /// The due time of the request, or a later one, is completed.
+    /// The run for the requested scheduled time, or for a later one, has been completed.
     AlreadyDone,
 }
 
@@ -242,24 +244,24 @@ impl fmt::Display for EndReason {
     }
 }
 
-/// One change of a lease.
+/// A change to a lease.
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseEvent {
     /// The kind of change.
     pub kind: EventKind,
-    /// The lease after the change; for a deletion, before it.
+    /// The lease after the change. For a deletion, this is its last state.
     pub lease: LeaseInfo,
     /// The holder before the change.
     pub previous_holder: String,
-    /// The reason why the hold before the change ended, if one did.
+    /// Why the previous holder's ownership ended, if it did.
     pub reason: Option<EndReason>,
-    /// The number of the change.
+    /// The revision of the change.
     pub revision: u64,
-    /// The time of the change, by the raft leader's wall clock. `None` for edits, and for leases that existed before
-    /// the watch.
+    /// The time of the change, by the Raft leader's wall clock. `None` for edits, and for leases that existed before
+    /// the watch started.
     pub time: Option<SystemTime>,
-    /// The result of the hold that the change has ended.
+    /// The result reported by the holder whose ownership this change ended.
     pub result: Option<HoldResult>,
 }
 
@@ -267,74 +269,74 @@ pub struct LeaseEvent {
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EventKind {
-    /// The lease was created, or existed when the watch began.
+    /// The lease was created, or already existed when the watch started.
     Created,
-    /// The lease was granted. If it went from one holder to the next, this is the only event.
+    /// The lease was granted. A handover from one holder to the next produces only this event.
     Acquired,
-    /// The hold was renewed.
+    /// The lease was renewed.
     Renewed,
-    /// The holder released the lease, and nobody waited for it.
+    /// The holder released the lease, and there were no waiters.
     Released,
-    /// The hold ran out, and nobody waited for the lease.
+    /// The lease expired, and there were no waiters.
     Expired,
-    /// Labels, annotations, retention or the data of the holder were edited, or the holder was asked to yield or has
-    /// completed its run.
+    /// The labels, annotations, retention or holder data changed, or the holder was asked to yield or completed its
+    /// run.
     Updated,
-    /// The lease was deleted, or its labels do not match the selector any more.
+    /// The lease was deleted, or its labels no longer match the selector.
     Deleted,
-    /// This version of the crate does not know the kind.
+    /// This version of the crate does not recognise the kind.
     Other,
 }
 
-/// The leases that a list found.
+/// The result of listing leases.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseList {
     /// The leases, ordered by namespace and name.
     pub leases: Vec<LeaseInfo>,
-    /// The revision that the list shows. A watch after it misses nothing.
+    /// The revision that the list reflects. A watch that starts after this revision misses no changes.
     pub revision: u64,
 }
 
-/// The past and present holds of a lease.
+/// The past and current ownership periods of a lease.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseHistory {
-    /// The holds, the newest first.
+    /// The ownership periods, newest first.
     pub holds: Vec<HoldInfo>,
-    /// The history has every hold that ended after this revision.
+    /// The history includes every ownership period that ended after this revision.
     pub complete_since: u64,
 }
 
-/// The effect of a release. Whatever it is, the token or request holds nothing afterwards.
+/// The outcome of a release. In every case, the token or request holds nothing afterwards.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ReleaseOutcome {
-    /// The caller held the lease, or waited for it, until now.
+    /// The caller was holding the lease or waiting for it, and no longer is.
     Released,
-    /// The hold had ended before.
+    /// Ownership had already ended.
     AlreadyReleased,
-    /// Another token holds the lease, or held it later.
+    /// The lease is held, or was later held, under another token.
     NotHolder,
-    /// The request was not known. Should it arrive late, it will not be granted.
+    /// The request was unknown. If it arrives later, it will not be granted.
     Barred,
-    /// This version of the crate does not know the outcome.
+    /// This version of the crate does not recognise the outcome.
     Other,
 }
 
-/// The identity of this client, as the answering replica has authenticated it.
+/// This client's identity, as authenticated by the responding replica.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// The name of the client, such as `user:alice`. Empty if the replica authenticates nobody.
+    /// The user name, such as `user:alice`. Empty if the replica does not authenticate clients.
     pub principal: String,
-    /// The groups of the client, such as `group:nodes`.
+    /// The user's groups, such as `group:nodes`.
     pub groups: Vec<String>,
-    /// The kind of credential that the client has shown. `None` if the replica authenticates nobody.
+    /// The kind of credential that the client presented. `None` if the replica does not authenticate clients.
     pub credential: Option<Credential>,
-    /// The time at which the credential ends. `None` if it does not, or if the replica does not know.
+    /// When the credential expires. `None` if it never expires, or if the replica does not know.
     pub expires_at: Option<SystemTime>,
-    /// The digest of the policy that decides what clients may do. Replicas that return another one have another policy.
+    /// The digest of the access policy. Replicas that return different digests have different policies.
     pub policy_digest: String,
 }
 
@@ -342,21 +344,21 @@ pub struct Identity {
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Credential {
-    /// A certificate.
+    /// A client certificate.
     Certificate,
-    /// A token that the operator has listed.
+    /// A static token that the operator has configured.
     StaticToken,
     /// A JSON Web Token.
     Jwt,
-    /// This version of the crate does not know the kind.
+    /// This version of the crate does not recognise the kind.
     Other,
 }
 
-/// An action that a client may be allowed to take.
+/// An action that the policy can permit.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Verb {
-    /// Take a lease, renew it and release it.
+    /// Acquire, renew and release a lease.
     Acquire,
     /// Read one lease.
     Get,
@@ -364,96 +366,96 @@ pub enum Verb {
     List,
     /// Watch leases.
     Watch,
-    /// Read who held a lease.
+    /// Read the history of a lease's holders.
     History,
     /// Create and edit leases.
     Put,
-    /// Delete leases that nobody holds.
+    /// Delete leases that have no holder.
     Delete,
-    /// End the holds of others, by revoking them or by deleting their leases.
+    /// Remove other holders, by revoking or deleting their leases.
     Revoke,
-    /// See the members of the cluster.
+    /// View the cluster's members.
     Status,
-    /// Add and remove members, and hand over raft leadership.
+    /// Add and remove members, and transfer Raft leadership.
     Members,
     /// Read metrics.
     Metrics,
-    /// Read the descriptions of the API by reflection.
+    /// Read the API descriptors through gRPC reflection.
     Reflection,
-    /// Take a backup, which has all leases of all namespaces.
+    /// Take a backup, which contains all leases in all namespaces.
     Backup,
-    /// Change the limits of the cluster and the log level of its replicas.
+    /// Change the cluster's limits and the replicas' log level.
     Configure,
 }
 
-/// The answer to the question whether this client may do something.
+/// The result of a permission check.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
-    /// Set if the client may do it.
+    /// Whether the client has the permission.
     pub allowed: bool,
-    /// The role that allows it, or what is missing, for people.
+    /// A human-readable explanation: the role that grants the permission, or what is missing.
     pub explanation: String,
 }
 
-/// The state of the cluster, as the answering replica knows it.
+/// The state of the cluster, as seen by the responding replica.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterStatus {
     /// The id of the cluster.
     pub cluster_id: String,
-    /// The revision up to which the answering replica has applied all changes.
+    /// The revision up to which the responding replica has applied all changes.
     pub revision: u64,
-    /// The node id of the answering replica.
+    /// The node id of the responding replica.
     pub served_by: u64,
-    /// The address at which clients reach the raft leader; empty while there is none.
+    /// The Raft leader's client address, or empty if there is no Raft leader.
     pub raft_leader_address: String,
     /// All members of the cluster.
     pub members: Vec<ClusterMember>,
-    /// Set if the raft leader told the answering replica how far the members are, and which of them it reaches.
+    /// Whether the Raft leader reported the members' replication progress and reachability to the responding replica.
     pub progress_known: bool,
-    /// The Raft term of the answering replica.
+    /// The Raft term of the responding replica.
     pub term: u64,
-    /// The index of the last entry in the log of the answering replica.
+    /// The index of the last entry in the responding replica's log.
     pub last_log_index: u64,
-    /// The index of the last log entry that the answering replica has applied.
+    /// The index of the last log entry that the responding replica has applied.
     pub applied_index: u64,
-    /// The index of the last log entry that the newest snapshot of the answering replica covers.
+    /// The index of the last log entry in the responding replica's latest snapshot.
     pub snapshot_index: u64,
-    /// The time of the lease clock.
+    /// The current reading of the lease clock.
     pub lease_clock: Duration,
     /// The number of leases.
     pub leases: u64,
     /// The number of held leases.
     pub held: u64,
-    /// The number of places in all queues.
+    /// The number of waiters in all queues.
     pub waiters: u64,
-    /// The number of watches on the answering replica.
+    /// The number of watches on the responding replica.
     pub watches: u64,
-    /// The version of the answering replica.
+    /// The software version of the responding replica.
     pub version: String,
 }
 
-/// One replica of the cluster.
+/// A member of the cluster.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMember {
-    /// The node id from the configuration of the replica.
+    /// The node id from the replica's configuration.
     pub node_id: u64,
-    /// Set if the member votes; a learner only receives the log.
+    /// Whether the member is a voter. A learner only receives the log.
     pub is_voter: bool,
-    /// Set if the member is the raft leader.
+    /// Whether the member is the Raft leader.
     pub is_raft_leader: bool,
-    /// Set if the raft leader heard from the member within the last second. Unless
-    /// [`ClusterStatus::progress_known`] is set, it is set for the answering replica only.
+    /// Whether the Raft leader heard from the member within the last second. If [`ClusterStatus::progress_known`] is
+    /// false, this is true only for the responding replica.
     pub reachable: bool,
-    /// The last log index that the member is known to have; 0 if that is not known.
+    /// The last log index that the member is known to have, or 0 if unknown.
     pub matched_index: u64,
     /// The address at which clients reach the member.
     pub client_address: String,
     /// The address at which other replicas reach the member.
     pub peer_address: String,
-    /// The address of the member's metrics and health pages.
+    /// The address of the member's metrics and health endpoints.
     pub http_address: String,
     /// The id of the member's data directory.
     pub replica_id: String,

@@ -9,7 +9,7 @@ use std::{
 pub(crate) const PERSISTENT_FAILURES: u32 = 8;
 
 /// The remedy for an endpoint at which another protocol is spoken.
-pub(crate) const PORT_ADVICE: &str = "name the port for gRPC clients, which is 7400 by default";
+pub(crate) const PORT_ADVICE: &str = "use the port for gRPC clients, which is 7400 by default";
 
 /// Returns the failure of a connection to a server that the settings of this client do not fit, and that has taken no
 /// call on it. Only the kind and the text of an error pass through the layers of HTTP/2.
@@ -44,10 +44,14 @@ impl Warnings {
         }
         match trouble {
             Trouble::Unanswered | Trouble::Unreachable => {
-                tracing::warn!(target: "tenure_client::outage", %error, "no replica answers; trying again")
+                tracing::warn!(target: "tenure_client::outage", %error, "no replica responds; retrying")
             }
             Trouble::WrongSetting => {
-                tracing::warn!(target: "tenure_client::outage", %error, "the settings of this client do not fit an endpoint")
+                tracing::warn!(
+                    target: "tenure_client::outage",
+                    %error,
+                    "the client's settings do not match an endpoint"
+                )
             }
         }
     }

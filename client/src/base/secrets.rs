@@ -11,7 +11,7 @@ pub(crate) fn shown(file: &Path) -> String {
         (text.starts_with("tnr_") && is_one_word(&['_'])) || (text.starts_with("eyJ") && is_one_word(&['_', '-', '.']));
     // "LS0tLS1CRUdJTi" is the beginning of PEM in base64, as a Secret of Kubernetes has it.
     if is_token || text.contains("-----BEGIN") || text.starts_with("LS0tLS1CRUdJTi") || text.contains('\n') {
-        return "the file (give its path, and not its content)".to_owned();
+        return "the file (give its path, not its content)".to_owned();
     }
     text.into_owned()
 }

@@ -16,15 +16,16 @@ use crate::{
 };
 
 impl Client {
-    /// Returns as whom the answering replica has authenticated this client.
+    /// Returns this client's identity, as authenticated by the responding replica.
     ///
     /// # Errors
-    /// The errors of every read: [`Error::Refused`] if the replica does not accept the certificate or the token.
+    /// The [errors common to all reads](crate#errors), including [`Error::Refused`] if the replica rejects the
+    /// certificate or the token.
     pub async fn who_am_i(&self) -> Result<Identity, Error> {
         Ok(convert::identity(self.raw_calls().who_am_i(WhoAmIRequest {}).await?))
     }
 
-    /// Asks whether this client may do something, which is not done.
+    /// Checks whether this client has permission for an action, without performing it.
     ///
     /// ```no_run
     /// # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
@@ -37,14 +38,14 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub fn check_access(&self, verb: Verb) -> CheckAccess {
         let request = CheckAccessRequest { verb: convert::verb(verb).into(), ..CheckAccessRequest::default() };
         CheckAccess { raw: self.raw_calls().clone(), request }
     }
 }
 
-/// A question about what this client may do; made by [`Client::check_access`].
+/// A permission check, created by [`Client::check_access`].
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent when it is awaited"]
 pub struct CheckAccess {
@@ -56,9 +57,9 @@ impl CheckAccess {
     setters! {
         /// Sets the namespace of the lease. Default: `default`.
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Asks about the lease of this name only. Default: every lease of the namespace.
+        /// Checks only the lease with this name. Default: every lease in the namespace.
         name(name: impl Into<String>) => request.name = name.into();
-        /// Asks about the leases of all namespaces. Default: no.
+        /// Checks the leases in all namespaces. Default: `false`.
         all_namespaces(all: bool) => request.all_namespaces = all;
         /// Sets the holder name, for [`Verb::Acquire`]. Default: any.
         holder(holder: impl Into<String>) => request.holder = holder.into();

@@ -36,10 +36,10 @@ use crate::{
 /// The client ports of `tenured dev`.
 const LOCAL_ENDPOINTS: &str = "127.0.0.1:7400,127.0.0.1:7410,127.0.0.1:7420";
 
-/// A client of one cluster. Cheap to clone; clones share their connections.
+/// A client for one cluster. It is cheap to clone, and clones share their connections.
 ///
-/// Every call ends by the [request timeout](ClientBuilder::request_timeout). Until then the client sends it again, to
-/// another replica where that may help, as long as a second call is harmless.
+/// Every call finishes within the [request timeout](ClientBuilder::request_timeout). Until then, the client retries
+/// requests that are safe to retry, and switches replicas if that may help.
 #[derive(Clone, Debug)]
 pub struct Client {
     raw: RawClient,
@@ -53,10 +53,10 @@ impl Client {
         ClientBuilder::default()
     }
 
-    /// Makes a client with the default settings and the [endpoints of the
-    /// environment](ClientBuilder::endpoints_from_env). Connects to no replica yet.
+    /// Creates a client with the default settings and the
+    /// [endpoints from the environment](ClientBuilder::endpoints_from_env). It does not connect yet.
     ///
-    /// This client uses no TLS. [`Client::from_env_with_credentials`] also reaches a secure cluster.
+    /// This client does not use TLS. To connect to a secured cluster, use [`Client::from_env_with_credentials`].
     ///
     /// # Errors
     /// [`Error::Misuse`] if an endpoint is not `host:port`.
@@ -64,14 +64,14 @@ impl Client {
         Self::builder().endpoints_from_env().build()
     }
 
-    /// Returns the calls that take and return the generated messages ([`v1`](crate::v1)).
+    /// Returns the low-level client, which takes and returns the generated protobuf messages ([`v1`](crate::v1)).
     ///
     /// ```no_run
     /// # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
     /// use tenure_client::v1;
     ///
-    /// let answer = client.raw().get(v1::GetRequest { name: "nightly".into(), ..Default::default() }).await?;
-    /// println!("{:?}", answer.lease);
+    /// let response = client.raw().get(v1::GetRequest { name: "nightly".into(), ..Default::default() }).await?;
+    /// println!("{:?}", response.lease);
     /// # Ok(())
     /// # }
     /// ```
@@ -98,7 +98,8 @@ impl Client {
         &self.workers
     }
 
-    /// Returns a holder name that no other process has: the name of this host, the process id and a random part.
+    /// Returns a holder name that is unique to this process. It consists of the host name, the process id and a random
+    /// suffix.
     #[must_use]
     pub fn unique_holder(&self) -> String {
         format!("{}-{}", host_name(), self.transport().random.holder_suffix())
@@ -110,24 +111,24 @@ impl Client {
         self.transport().endpoints.current_address()
     }
 
-    /// Returns all endpoints to choose from: first those that were given to the builder, then those that
-    /// [discovery](ClientBuilder::discover) has learned.
+    /// Returns all known endpoints: first the configured ones, and then those found by
+    /// [discovery](ClientBuilder::discover).
     #[must_use]
     pub fn endpoints(&self) -> Vec<String> {
         self.transport().endpoints.addresses()
     }
 
-    /// Looks for the servers of the cluster once, and returns the endpoints that are known then.
-    /// [`ClientBuilder::discover`] does it again and again.
+    /// Discovers the cluster's replicas once, and returns all known endpoints. [`ClientBuilder::discover`] does this
+    /// continuously.
     ///
-    /// Servers advertise their addresses in identity leases: namespace `tenure-system`, label
-    /// `tenure.dev/identity=tenured`. An address becomes an endpoint once a server of this cluster has answered there.
-    /// Where the advertised addresses lead nowhere, as with mapped ports, nothing is learned and nothing is lost.
-    /// Learned endpoints are preferred from then on, and forgotten when their server is gone; endpoints that were given
-    /// to the builder stay as a last resort. A cluster with `server_identity = false` advertises nothing.
+    /// Replicas advertise their addresses in identity leases, which have the namespace `tenure-system` and the label
+    /// `tenure.dev/identity=tenured`. An address becomes an endpoint once a replica of this cluster has responded
+    /// there. If the advertised addresses are unreachable, as with mapped ports, the endpoints do not change. The
+    /// client prefers discovered endpoints, and removes them when their replica is gone. It keeps the configured
+    /// endpoints as a fallback. A cluster with `server_identity = false` advertises no addresses.
     ///
     /// # Errors
-    /// The errors of [`Client::list`]. An advertised address without an answer is no error.
+    /// The same errors as [`Client::list`]. An unresponsive advertised address is not an error.
     pub async fn discover(&self) -> Result<Vec<String>, Error> {
         discovery::discover(&self.raw).await
     }
@@ -139,12 +140,12 @@ impl Client {
         self.transport().guard.map(Registry::notices)
     }
 
-    /// Waits until no release is under way in the background. Such releases give back the place in a queue, or the
-    /// grant, of an attempt that was dropped or has failed, and complete a [`Lease::release`](crate::Lease::release)
-    /// that was dropped.
+    /// Waits until all background releases have finished. These releases withdraw an attempt that was dropped or has
+    /// failed, whether it was queued or already granted. They also finish a [`Lease::release`](crate::Lease::release)
+    /// whose future was dropped.
     ///
-    /// A program that ends may call this with a time limit of its own. Whatever is not released by then runs out by
-    /// itself.
+    /// You can call this with your own timeout before your application exits. Anything that has not been released by
+    /// then expires.
     pub async fn settled(&self) {
         let cleanups = &self.transport().cleanups;
         cleanups.close();
@@ -166,7 +167,7 @@ pub(crate) fn host_name() -> String {
 
 /// The settings of a [`Client`].
 #[derive(Clone, Debug)]
-#[must_use = "a builder does nothing before `build`"]
+#[must_use = "a builder does nothing until you call `build`"]
 pub struct ClientBuilder {
     endpoints: Vec<String>,
     request_timeout: Duration,
@@ -206,46 +207,46 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Sets the endpoints of the replicas, each `host:port`. All replicas are equal: each client prefers them in a random
-    /// order of its own, and the nearest first.
+    /// Sets the replicas' endpoints, each as `host:port`. All replicas are equivalent: each client prefers the nearest,
+    /// and otherwise uses its own random order.
     pub fn endpoints<S: Into<String>>(mut self, endpoints: impl IntoIterator<Item = S>) -> Self {
         self.endpoints = without_credentials(endpoints.into_iter().map(Into::into).collect());
         self
     }
 
-    /// Takes the endpoints from the variable `TENURE_ENDPOINTS` (`host:port`, comma-separated), as the command line
-    /// does. If it is empty or not set, takes those of `tenured dev` on this machine, and logs a warning if
-    /// `TENURE_URLS` is set, which only the SDKs for other languages read.
+    /// Reads the endpoints from `TENURE_ENDPOINTS` (comma-separated `host:port`), as the CLI does. If the variable is
+    /// empty or unset, it uses the endpoints of a local `tenured dev`. In that case, it logs a warning if `TENURE_URLS`
+    /// is set, because only the SDKs for other languages read that variable.
     pub fn endpoints_from_env(self) -> Self {
         let endpoints = std::env::var("TENURE_ENDPOINTS").unwrap_or_default();
         if endpoints.trim().is_empty() && std::env::var_os("TENURE_URLS").is_some_and(|urls| !urls.is_empty()) {
             tracing::warn!(
                 target: "tenure_client::client",
-                "TENURE_URLS names replicas, but this SDK reads TENURE_ENDPOINTS: set it to their ports for gRPC \
-                 clients, such as host:7400. It now uses {LOCAL_ENDPOINTS}"
+                "TENURE_URLS is set, but this SDK reads TENURE_ENDPOINTS: set that variable to the replicas' gRPC \
+                 addresses, such as host:7400. Using {LOCAL_ENDPOINTS} for now"
             );
         }
         self.endpoints(split_endpoints(&endpoints))
     }
 
     setters! {
-        /// Sets the time for a call, all attempts together. If an attempt to get a lease waits in the queue, its wait
-        /// is added once a replica has answered. Default: 10 s.
+        /// Sets the timeout for a call, including all retries. If an acquire waits in the queue, its wait time is added
+        /// once a replica has responded. Default: 10 s.
         request_timeout(timeout: Duration) => request_timeout = timeout;
-        /// Sets the time that one endpoint has for an answer before the next one is tried. Default: 3 s.
+        /// Sets how long the client waits for one endpoint to respond before it tries the next. Default: 3 s.
         ///
-        /// The renewals of a lease go by its duration instead: a late answer counts, and another endpoint is asked as
-        /// well when half of the time that the lease had left has passed.
+        /// Renewals depend on the lease's duration instead. They accept a late response, and are also sent to another
+        /// endpoint once half of the lease's remaining time has passed.
         attempt_timeout(timeout: Duration) => attempt_timeout = timeout;
-        /// Sets the time for making a connection. A TLS handshake has the attempt timeout in addition. Default: 1 s.
-        /// A connection for renewals gets at least 5 s.
+        /// Sets the timeout for opening a connection. A TLS handshake gets the attempt timeout in addition. Default:
+        /// 1 s. A connection for renewals gets at least 5 s.
         ///
-        /// The first lookup of a host name gets as much time again. If it takes longer, it goes on while other
-        /// endpoints are tried. Later connections use the last good addresses of the name whenever the name server is
-        /// slow or fails.
+        /// The first DNS lookup of a host name gets the same amount of time again. If it takes longer, it continues
+        /// while the client tries other endpoints. If the name server is slow or fails, later connections use the
+        /// addresses from the last successful lookup.
         connect_timeout(timeout: Duration) => connect_timeout = timeout;
-        /// Encrypts all connections, and verifies that the servers are those that are meant: their certificates must be
-        /// for the hosts of the endpoints. Default: connections are not encrypted.
+        /// Encrypts all connections with TLS, and verifies that each server's certificate matches the endpoint's host.
+        /// Default: connections are not encrypted.
         ///
         /// ```no_run
         /// # fn main() -> Result<(), tenure_client::Error> {
@@ -257,14 +258,14 @@ impl ClientBuilder {
         /// # }
         /// ```
         tls(tls: Tls) => dial.tls = Some(tls);
-        /// Sends the token in this file with every call, which needs [`tls`](Self::tls). The file is read again after a
-        /// few seconds, and at once if a server does not accept the token. If it cannot be read, the last token is
-        /// used. Default: no token.
+        /// Sends the token in this file with every request. This requires [`tls`](Self::tls). The client reloads the
+        /// file after a few seconds, and immediately if a server rejects the token. If the file cannot be read, it uses
+        /// the previous token. Default: no token.
         token_file(file: impl Into<PathBuf>) => token = Some(TokenSource::file(file.into()));
     }
 
-    /// Sends the token that a function returns with every call, as [`token_file`](Self::token_file) does with a file.
-    /// Calls wait for the function, so it must be fast. A token that it returns is used for a few seconds.
+    /// Like [`token_file`](Self::token_file), but gets the token from a function. Requests wait for the function, so it
+    /// must be fast. The token is cached for a few seconds.
     pub fn token_source(
         mut self,
         source: impl Fn() -> Result<String, Box<dyn std::error::Error + Send + Sync>> + Send + Sync + 'static,
@@ -274,45 +275,46 @@ impl ClientBuilder {
     }
 
     setters! {
-        /// Learns in the background where the servers of the cluster are, and follows those that come, move and go:
-        /// [`Client::discover`] runs with the first call and whenever something changes. Default: no.
+        /// Discovers the cluster's replicas in the background, and tracks them as they join, move and leave.
+        /// [`Client::discover`] runs with the first call, and again after every change. Default: `false`.
         discover(discover: bool) => discover = discover;
-        /// Reports [`Error::OutcomeUnknown`] instead of retrying a write that could undo a later one, such as a put
-        /// without a condition. Such a write never leaves a replica that is only slow. But by default it is retried if
-        /// its connection breaks or the replica reports an unknown outcome, so that restarts do not fail it. A copy
-        /// that a proxy or a replica has forwarded can then still arrive. Default: no.
+        /// Returns [`Error::OutcomeUnknown`] instead of retrying a write that could overwrite a later one, such as an
+        /// unconditional put. Such a write is never resent merely because a replica is slow. By default, however, it is
+        /// retried if its connection breaks or the replica reports an unknown outcome, so that it survives restarts. A
+        /// duplicate that a proxy or a replica has forwarded can then still arrive late. Default: `false`.
         strict_writes(strict: bool) => strict_writes = strict;
-        /// Sets whether a client that holds a lease keeps an idle connection to a second replica, so that it needs no
-        /// TLS handshake when its replica fails. It does so only over direct TLS connections to replicas that announce
-        /// room for it. Default: yes.
+        /// Sets whether a client that holds a lease keeps an idle connection to a second replica, so that failover
+        /// needs no TLS handshake. This applies only to direct TLS connections to replicas that advertise spare
+        /// capacity. Default: `true`.
         standby_connection(keep: bool) => standby_connection = keep;
         /// Sets whether TLS handshakes take turns with those of other clients on the runtime. Benchmarks turn this off,
         /// so that their clients behave like separate processes.
         #[doc(hidden)]
         pace_handshakes(pace: bool) => dial.is_unpaced = !pace;
-        /// Sets a function that is called when a call has had no answer for a second and is still being tried, so that
-        /// a program can say so long before the call fails. It is called once for a call, and once for each
+        /// Sets a callback for calls that have had no response for a second and are still being retried. This lets your
+        /// application report an outage long before the call fails. The callback runs once per call, and once per
         /// interruption of a watch. It must not block.
         on_silence(callback: impl Fn(&Silence) + Send + Sync + 'static) =>
             silence = SilenceListener(Some(Arc::new(callback)));
-        /// Sets the clock that leases are measured with. Default: the clocks of this machine
+        /// Sets the clock that measures leases. Default: this machine's clocks
         /// ([`SystemClock`](crate::clock::SystemClock)).
         clock(clock: Arc<dyn Clock>) => clock = Some(clock);
-        /// Sets the seed of all random choices, which makes jitter, the order of the endpoints and request ids
-        /// repeatable. Two clients at the same time must not share a seed, because their request ids would
-        /// collide. A client with a seed is never [guarded](Self::guarded). Default: a random one.
+        /// Sets the seed for all random choices, which makes jitter, endpoint order and request ids reproducible.
+        /// Concurrent clients must not share a seed, because their request ids would collide. A client with a seed is
+        /// never [guarded](Self::guarded). Default: a random seed.
         seed(seed: u64) => seed = Some(seed);
-        /// Sets whether this client registers its leases with the `tenure guard` that `TENURE_GUARD` names. With
-        /// `false`, none of them is [guarded](crate::LeaseBuilder::guarded). Default: yes.
+        /// Sets whether this client registers its leases with the `tenure guard` at `TENURE_GUARD`. If `false`, none of
+        /// its leases is [guarded](crate::LeaseBuilder::guarded). Default: `true`.
         guarded(guarded: bool) => guarded = guarded;
         /// Sets the socket of `tenure guard` in place of `TENURE_GUARD`, for tests.
         #[doc(hidden)]
         guard_socket(path: impl Into<PathBuf>) => guard_socket = Some(path.into());
     }
 
-    /// Sets the function that makes connections, for example through a proxy or in a simulation. It is called for each
-    /// new connection, on the tokio runtime that uses it. The channel must connect lazily, and reconnect by itself.
-    /// Such a client is never [guarded](Self::guarded). Default: the TCP of this machine.
+    /// Sets the function that creates connections, for example through a proxy or in a simulation. It is called for
+    /// each new connection, on the tokio runtime that uses the connection. The channel must connect lazily and
+    /// reconnect automatically. A client with this setting is never [guarded](Self::guarded). Default: direct TCP
+    /// connections.
     #[cfg_attr(not(feature = "raw"), doc(hidden), deprecated(note = "enable the feature `raw`"))]
     pub fn dial(
         mut self,
@@ -322,21 +324,23 @@ impl ClientBuilder {
         self
     }
 
-    /// Makes the client. Connects to no replica yet.
+    /// Creates the client. It does not connect yet.
     ///
     /// # Errors
-    /// [`Error::Misuse`] if there is no endpoint, if one is not `host:port`, or if a file for encrypted connections
-    /// cannot be used.
+    /// [`Error::Misuse`] if there are no endpoints, an endpoint is not `host:port`, or a TLS file cannot be used.
     pub fn build(mut self) -> Result<Client, Error> {
         match &self.dial {
             Dial { make: Some(_), tls: Some(_), .. } => {
-                return Err(Error::misuse("tls", "the function of `dial` makes connections without it"));
+                return Err(Error::misuse(
+                    "tls",
+                    "cannot be combined with `dial`, whose function creates the connections",
+                ));
             }
             Dial { tls: Some(tls), .. } => {
                 self.dial.tls = Some(tls.clone().checked()?);
             }
             Dial { tls: None, .. } if self.token.is_some() => {
-                let message = "a token is sent over TLS only, which needs the certificates of an authority";
+                let message = "a token is sent over TLS only, which needs a CA certificate";
                 return Err(Error::misuse("tls", message));
             }
             Dial { tls: None, .. } => {}

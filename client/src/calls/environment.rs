@@ -9,32 +9,32 @@ use crate::{
 };
 
 impl Client {
-    /// Makes a client with the [endpoints](ClientBuilder::endpoints_from_env) and the
-    /// [credentials](ClientBuilder::credentials_from_env) of the environment. With no variable set, it is a client of
-    /// `tenured dev`. Connects to no replica yet.
+    /// Creates a client with the [endpoints](ClientBuilder::endpoints_from_env) and
+    /// [credentials](ClientBuilder::credentials_from_env) from the environment. If no variables are set, the client
+    /// uses `tenured dev`. It does not connect yet.
     ///
     /// # Errors
-    /// The errors of [`ClientBuilder::credentials_from_env`] and [`ClientBuilder::build`].
+    /// The same errors as [`ClientBuilder::credentials_from_env`] and [`ClientBuilder::build`].
     pub fn from_env_with_credentials() -> Result<Self, Error> {
         Self::builder().endpoints_from_env().credentials_from_env()?.build()
     }
 }
 
 impl ClientBuilder {
-    /// Takes the settings of [`tls`](Self::tls) and [`token_file`](Self::token_file) from the environment. An empty
-    /// variable counts as not set, and with none set nothing changes. `TENURE_CA` replaces all that an earlier call of
-    /// `tls` has set, also its certificate.
+    /// Reads the [`tls`](Self::tls) and [`token_file`](Self::token_file) settings from the environment. An empty
+    /// variable counts as unset. If none is set, nothing changes. `TENURE_CA` replaces all settings from an earlier
+    /// `tls` call, including the client certificate.
     ///
-    /// | variable | value |
+    /// | Variable | Value |
     /// |---|---|
-    /// | `TENURE_CA` | The file with the certificates of the cluster's authority. It switches TLS on. |
-    /// | `TENURE_CERT` | The file with the certificate of this client. |
-    /// | `TENURE_KEY` | The file with its private key. Default: that of the certificate. |
+    /// | `TENURE_CA` | The file with the cluster's CA certificates. Setting it enables TLS. |
+    /// | `TENURE_CERT` | The file with the client certificate. |
+    /// | `TENURE_KEY` | The file with its private key. Default: the certificate file. |
     /// | `TENURE_TOKEN_FILE` | The file with a bearer token. |
-    /// | `TENURE_SERVER_ID` | The [SPIFFE id](Tls::server_id) of the servers. |
+    /// | `TENURE_SERVER_ID` | The servers' [SPIFFE id](Tls::server_id). |
     ///
     /// # Errors
-    /// [`Error::Misuse`] if `TENURE_KEY` is set without `TENURE_CERT`, or any variable without `TENURE_CA`.
+    /// [`Error::Misuse`] if `TENURE_KEY` is set without `TENURE_CERT`, or if any variable is set without `TENURE_CA`.
     pub fn credentials_from_env(self) -> Result<Self, Error> {
         self.credentials_from(|name| std::env::var_os(name))
     }
@@ -44,7 +44,7 @@ impl ClientBuilder {
         let Some(ca) = variable("TENURE_CA") else {
             let others = ["TENURE_CERT", "TENURE_KEY", "TENURE_TOKEN_FILE", "TENURE_SERVER_ID"];
             let Some(name) = others.into_iter().find(|name| variable(name).is_some()) else { return Ok(self) };
-            let message = format!("{name} needs TENURE_CA, the file with the certificates of the cluster's authority");
+            let message = format!("{name} needs TENURE_CA, the file with the cluster's CA certificates");
             return Err(Error::misuse("tls", message));
         };
         let mut tls = match (variable("TENURE_CERT"), variable("TENURE_KEY")) {

@@ -23,9 +23,9 @@ const DEFAULT_DURATION: Duration = Duration::from_secs(15);
 /// The longest default of [`LeaseBuilder::stop_before`].
 const MAX_DEFAULT_STOP_BEFORE: Duration = Duration::from_millis(250);
 
-/// The settings of a lease; made by [`Client::lease`].
+/// The settings for acquiring a lease, created by [`Client::lease`].
 #[derive(Clone, Debug)]
-#[must_use = "nothing is asked for before `acquire`, `try_acquire` or `begin`"]
+#[must_use = "no request is sent until you call `acquire`, `try_acquire` or `begin`"]
 pub struct LeaseBuilder {
     pub(crate) client: Client,
     pub(crate) request: AcquireRequest,
@@ -41,22 +41,23 @@ pub struct LeaseBuilder {
     pub(crate) is_heartbeat: bool,
 }
 
-/// The answer to [`LeaseBuilder::try_acquire`].
+/// The result of [`LeaseBuilder::try_acquire`].
 #[derive(Debug)]
 pub enum Acquired {
     /// This process holds the lease.
     Held(Lease),
-    /// Somebody else holds the lease.
+    /// Another client holds the lease.
     Denied(Box<LeaseInfo>),
 }
 
 impl Client {
-    /// Prepares to ask for the lease of this name: a lock that renews itself until it is released or lost.
+    /// Returns a builder for acquiring the lease with this name. The SDK renews an acquired lease until it is released
+    /// or lost.
     ///
-    /// End with [`acquire`](LeaseBuilder::acquire) to wait for the lease, with
-    /// [`try_acquire`](LeaseBuilder::try_acquire) not to wait, or with [`begin`](LeaseBuilder::begin) to see the
-    /// position in the queue. [`shard_group`](LeaseBuilder::shard_group) joins a group of workers, and
-    /// [`once`](LeaseBuilder::once) asks for one run of a job.
+    /// Finish with [`acquire`](LeaseBuilder::acquire) to wait for the lease, [`try_acquire`](LeaseBuilder::try_acquire)
+    /// to try without waiting, or [`begin`](LeaseBuilder::begin) to follow the queue position. Alternatively,
+    /// [`shard_group`](LeaseBuilder::shard_group) joins a group of workers, and [`once`](LeaseBuilder::once) acquires
+    /// one run of a job.
     pub fn lease(&self, name: impl Into<String>) -> LeaseBuilder {
         let request = AcquireRequest {
             namespace: DEFAULT_NAMESPACE.to_owned(),
@@ -85,107 +86,115 @@ impl LeaseBuilder {
     setters! {
         /// Sets the namespace. Default: `default`.
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Sets the name of the holder, 1 to 256 bytes. Default: [`Client::unique_holder`].
+        /// Sets the holder name, which must be 1 to 256 bytes long. Default: [`Client::unique_holder`].
         holder(holder: impl Into<String>) => request.holder = holder.into();
-        /// Sets how long a grant and each renewal last, which is how long others wait when this process dies. From 1 s
-        /// (or the minimum of the cluster) to 24 h. Default: 15 s.
+        /// Sets the duration (TTL) of the grant and of each renewal. This is how long other clients wait if this
+        /// process dies. It must be between 1 s (or the cluster's minimum) and 24 h. Default: 15 s.
         duration(duration: Duration) => duration = duration;
-        /// Sets the data that others see in [`LeaseInfo::data`], such as an address; at most 4 KiB. Default: none.
+        /// Sets up to 4 KiB of holder data, such as an address. Other clients see it in [`LeaseInfo::data`]. Default:
+        /// none.
         data(data: impl Into<Vec<u8>>) => request.holder_data = data.into().into();
     }
 
-    /// Adds a label. It counts only if this attempt creates the lease.
+    /// Adds a label. It applies only if this request creates the lease.
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.request.labels.insert(key.into(), value.into());
         self
     }
 
-    /// Sets all labels. They count only if this attempt creates the lease. Default: none.
+    /// Sets all labels. They apply only if this request creates the lease. Default: none.
     pub fn labels<K: Into<String>, V: Into<String>>(mut self, labels: impl IntoIterator<Item = (K, V)>) -> Self {
         self.request.labels = labels.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
         self
     }
 
-    /// Adds an annotation. It counts only if this attempt creates the lease.
+    /// Adds an annotation. It applies only if this request creates the lease.
     pub fn annotation(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.request.annotations.insert(key.into(), value.into());
         self
     }
 
     setters! {
-        /// Sets how long the lease is kept once nobody holds or waits for it. It counts only if this attempt creates
-        /// the lease. Default: 1 h.
+        /// Sets how long the lease is stored once it has no holder and no waiters. It applies only if this request
+        /// creates the lease. Default: 1 h.
         retention(retention: Duration) => request.retention = retention.try_into().ok();
-        /// Waits in the queue for this long while somebody else holds the lease. Default: [`LeaseBuilder::acquire`]
-        /// waits for ever, and [`LeaseBuilder::begin`] does not wait.
+        /// Sets how long to wait in the queue while another client holds the lease. Default: [`LeaseBuilder::acquire`]
+        /// waits indefinitely, and [`LeaseBuilder::begin`] does not wait.
         wait_for(wait: Duration) => wait = Wait::For(wait);
     }
 
-    /// Waits in the queue until the lease is granted. After each day the attempt gives up its place for the last one.
+    /// Waits in the queue until the lease is granted. Every 24 h, the attempt moves to the back of the queue.
     pub fn wait_forever(mut self) -> Self {
         self.wait = Wait::Forever;
         self
     }
 
     setters! {
-        /// Takes the lease over from a holder of the same name. The new token fences the old process. Default: no.
+        /// Takes the lease immediately from a holder with the same name. The old process is not stopped first, so only
+        /// the new fencing token protects your resources from it. Default: `false`.
         reclaim(reclaim: bool) => request.reclaim = reclaim;
-        /// Sets the id of this attempt, at most 128 bytes. Set it only if the attempt must survive this process, which
-        /// can then repeat or release it. Default: a numbered one that nobody can guess.
+        /// Sets the request id, up to 128 bytes. Set it only if the request must outlive this process, so that it can
+        /// be retried or released after a restart. Default: an unguessable numbered id.
         request_id(id: impl Into<String>) => request.request_id = id.into();
-        /// Sets how long before its deadline an unrenewed lease is given up. Work has this time to stop before anybody
-        /// else can be granted the lease. Default: a twentieth of the duration, at most 250 ms.
-        stop_before(time: Duration) => stop_before = Some(time);
-        /// Sets the longest time between renewals. Default, and at most: a third of the duration.
-        renew_every(interval: Duration) => renew_every = Some(interval);
-        /// Varies [`LeaseBuilder::renew_every`] by this share, up and down; 0.04 is 4 %. Default: 0.
-        jitter(share: f64) => jitter = share;
-        /// Sets whether a grant from the queue is renewed before it is returned. If not, a hand-over takes half the
-        /// time, but the grant runs out after 2 s if the program drops it, ends or blocks the runtime in its first
-        /// 50 ms. Default: yes.
-        claim_first(claim_first: bool) => claim_first = claim_first;
-        /// Sets whether a panic that drops the handle releases the lease, with a failure as its result. Set it only if
-        /// no work outlives the handle, such as a thread or a spawned task. Default: no, the lease runs out.
-        release_on_panic(release: bool) => release_on_panic = release;
-        /// Sets whether `tenure guard` ends the lease as soon as this process has died, if `TENURE_GUARD` is set. Set
-        /// it to false if the lease protects something that outlives this process, such as a child process or an
-        /// address. Default: yes.
+        /// Sets how long before its deadline the SDK reports a lease as lost if renewals fail. Your work has this much
+        /// time to stop before the lease expires. Default: 5 % of the duration, up to 250 ms.
         ///
-        /// A lease with a [`request_id`](Self::request_id) is never guarded, nor is one that
-        /// [reclaims](Self::reclaim). A [`Lease`] that is dropped without a panic is no longer guarded.
+        /// A revocation, forced deletion or reclaim gives your work no such time. Only the
+        /// [fencing token](Lease::token) protects your resources then.
+        stop_before(time: Duration) => stop_before = Some(time);
+        /// Sets the maximum interval between renewals. The default and upper limit is a third of the duration.
+        renew_every(interval: Duration) => renew_every = Some(interval);
+        /// Randomly varies [`LeaseBuilder::renew_every`] by this fraction in either direction. For example, 0.04 is
+        /// 4 %. Default: 0.
+        jitter(share: f64) => jitter = share;
+        /// Sets whether the SDK claims a grant from the queue with a renewal before it returns the lease. If `false`, a
+        /// handover takes half the time. However, the grant then expires after 2 s if your application drops it, exits
+        /// or blocks the runtime within the first 50 ms. Default: `true`.
+        claim_first(claim_first: bool) => claim_first = claim_first;
+        /// Sets whether a panic that drops the handle releases the lease, with a failure result. Enable this only if no
+        /// work, such as a thread or a spawned task, outlives the handle. Default: `false`, so the lease expires.
+        release_on_panic(release: bool) => release_on_panic = release;
+        /// Sets whether `tenure guard` ends the lease as soon as this process dies, provided that `TENURE_GUARD` is
+        /// set. Disable this if the lease protects something that outlives the process, such as a child process or an
+        /// address. Default: `true`.
+        ///
+        /// A lease is never guarded if it has a [`request_id`](Self::request_id) or uses [`reclaim`](Self::reclaim). A
+        /// [`Lease`] that is dropped without a panic is no longer guarded.
         guarded(guarded: bool) => guarded = guarded;
     }
 
-    /// Asks as a reader: any number of readers hold the lease at once, but none beside a holder of the whole lease.
-    /// Each gets a sublease with a token of its own. It excludes [`limit`](Self::limit) and [`reclaim`](Self::reclaim).
+    /// Requests a read lock. Any number of readers can hold the lease at once, but not while a client holds it
+    /// exclusively. Each reader has its own token. This cannot be combined with [`limit`](Self::limit) or
+    /// [`reclaim`](Self::reclaim).
     pub fn shared(mut self) -> Self {
         self.bid.shared = true;
         self
     }
 
     setters! {
-        /// Makes the lease a semaphore: the weights of all holders stay within the smallest limit that one of them has
-        /// named. Each gets a sublease with a [number](Lease::number) and a token of its own. It is at least 1, and
-        /// excludes [`reclaim`](Self::reclaim). Default: the whole lease for one holder.
+        /// Uses the lease as a semaphore. The holders' total weight never exceeds the smallest of their limits. Each
+        /// holder gets a permit with its own [number](Lease::number) and token. The limit must be at least 1, and
+        /// cannot be combined with [`reclaim`](Self::reclaim). Default: one exclusive holder.
         limit(limit: u32) => bid.limit = Some(limit);
-        /// Sets how much of the [`limit`](Self::limit) this holder takes, from 1 to that limit. Default: 1.
+        /// Sets how much of the [`limit`](Self::limit) this holder uses, from 1 up to the limit. Default: 1.
         weight(weight: u32) => bid.weight = Some(weight);
-        /// Sets the rank in the queue, which is ordered by priority, the highest first, and then by arrival.
+        /// Sets the queue priority. Waiters are served by priority, highest first, and then in order of arrival.
         /// Default: 0.
         priority(priority: i64) => bid.priority = priority;
-        /// Asks the holder to yield once this attempt has waited so long, if it is the first in the queue and the
-        /// holder has a lower priority and has named a [`drain`](Self::drain) time. At most 24 h. Default: never.
+        /// Asks the holder to yield once this attempt has waited this long. The attempt must be first in the queue, and
+        /// the holder must have a lower priority and a [`drain`](Self::drain) time. The maximum is 24 h. Default:
+        /// never.
         preempt_after(wait: Duration) => bid.preempt_after = Some(wait);
-        /// Agrees to [yield](Lease::yield_requested) to a waiter of higher priority, and names the time that this
-        /// holder needs to step down. It hears of the yield at its next renewal, so allow for a third of the duration.
-        /// At most 24 h. Default: only [`Client::request_yield`] makes it yield.
+        /// Agrees to [yield](Lease::yield_requested) to a waiter with a higher priority, and sets how long this holder
+        /// needs to step down. The holder learns of the request at its next renewal, so add a third of the duration.
+        /// The maximum is 24 h. Default: the holder yields only on [`Client::request_yield`].
         drain(time: Duration) => bid.drain = Some(time);
     }
 
-    /// Waits until this process holds the lease, for ever unless [`LeaseBuilder::wait_for`] was set.
+    /// Waits until this process holds the lease. It waits indefinitely unless you set [`LeaseBuilder::wait_for`].
     ///
     /// # Errors
-    /// [`Error::Refused`] if the wait is over; otherwise the errors of [`LeaseAttempt::next`].
+    /// [`Error::Refused`] if the wait times out. Otherwise, the same errors as [`LeaseAttempt::next`].
     pub async fn acquire(mut self) -> Result<Lease, Error> {
         if matches!(self.wait, Wait::No) {
             self.wait = Wait::Forever;
@@ -194,15 +203,15 @@ impl LeaseBuilder {
         match self.decision().await? {
             Acquired::Held(lease) => Ok(lease),
             Acquired::Denied(lease) => {
-                Err(Error::refused(text, format!("{} holds it, and the wait is over", lease.holder)))
+                Err(Error::refused(text, format!("{} holds it, and the wait timed out", lease.holder)))
             }
         }
     }
 
-    /// Asks for the lease once, and does not wait in the queue.
+    /// Tries to acquire the lease without waiting in the queue.
     ///
     /// # Errors
-    /// The errors of [`LeaseAttempt::next`]. A lease that somebody else holds is no error.
+    /// The same errors as [`LeaseAttempt::next`]. It is not an error if another client holds the lease.
     pub async fn try_acquire(mut self) -> Result<Acquired, Error> {
         self.wait = Wait::No;
         self.decision().await
@@ -219,11 +228,11 @@ impl LeaseBuilder {
         }
     }
 
-    /// Begins an attempt that tells each of its steps. Nothing is sent before the first [`LeaseAttempt::next`]. Must be
-    /// called on a tokio runtime.
+    /// Starts an attempt that reports each step. Nothing is sent until the first call to [`LeaseAttempt::next`]. Must
+    /// be called on a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Misuse`] if the durations or the other options do not fit together.
+    /// [`Error::Misuse`] if the durations or other options are inconsistent.
     pub fn begin(self) -> Result<LeaseAttempt, Error> {
         let (terms, request) = (self.terms()?, self.wire_request()?);
         let (raw, keepalive) = (self.client.raw_calls().clone(), self.client.keepalive());
@@ -257,7 +266,7 @@ impl LeaseBuilder {
         if stop_before >= safe_duration {
             return Err(Error::misuse(
                 "acquire",
-                format!("stop_before ({stop_before:?}) leaves nothing of the duration ({:?})", self.duration),
+                format!("stop_before ({stop_before:?}) is too long for the duration ({:?})", self.duration),
             )
             .because(Cause::WrongDuration));
         }

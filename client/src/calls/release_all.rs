@@ -21,19 +21,19 @@ const MIN_STOP_TIME: Duration = Duration::from_secs(5);
 const WORK_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Client {
-    /// [Closes](crate::ShardGroup::close) the groups of this client and its clones, releases all their leases,
-    /// leaderships and heartbeats, and then waits as [`Client::settled`] does. Call it before the program ends, when
-    /// the work under the leases has stopped.
+    /// Releases everything that this client and its clones hold. It [closes](crate::ShardGroup::close) their shard
+    /// groups, releases their leases, leaderships and heartbeats, and then waits as [`Client::settled`] does. Call it
+    /// before your application exits, once the work under the leases has stopped.
     ///
-    /// The work of [`run_until`](crate::LeaderElection::run_until) or [`run`](crate::LeaderElection::run) is cancelled,
-    /// and its lease is released when it has returned. If it needs more than its time to stop, or 5 s if that is
-    /// longer, the lease is left to expire. `run_until` then campaigns again, so shut it down first.
+    /// It cancels the work of [`run_until`](crate::LeaderElection::run_until) and [`run`](crate::LeaderElection::run),
+    /// and releases that lease once the work has returned. If the work takes longer than its stop time (at least 5 s),
+    /// the lease is left to expire. `run_until` campaigns again afterwards, so shut it down first.
     ///
-    /// Releases that have begun go on if the future is dropped. Attempts that still wait for a lease are not ended, so
-    /// drop them first. The client can be used afterwards.
+    /// Releases that have started continue if you drop the future. Attempts that are still waiting for a lease are not
+    /// cancelled, so drop them first. You can use the client afterwards.
     ///
     /// # Errors
-    /// The errors of [`Lease::release`](crate::Lease::release). The leases that are left then run out by themselves.
+    /// The same errors as [`Lease::release`](crate::Lease::release). Any remaining leases then expire.
     pub async fn release_all(&self) -> Result<(), Error> {
         let runtime = Handle::current();
         let groups = self.workers().all().iter().map(|worker| worker.end_on(Ending::Close, &runtime)).collect();

@@ -41,9 +41,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if there is no such lease; otherwise the errors of every
-    /// read: [`Error::NotApplied`] if nobody answered within the request timeout, [`Error::Misuse`] for a wrong
-    /// request.
+    /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if the lease does not exist. Otherwise, the
+    /// [errors common to all reads](crate#errors).
     pub fn get(&self, name: impl Into<String>) -> GetLease {
         GetLease { raw: self.raw_calls().clone(), request: GetRequest { name: name.into(), ..GetRequest::default() } }
     }
@@ -60,13 +59,13 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub fn list(&self) -> ListLeases {
         let request = ListRequest { page_size: PAGE_SIZE, ..ListRequest::default() };
         ListLeases { raw: self.raw_calls().clone(), request }
     }
 
-    /// Watches leases: the future returns a [`Watch`] that has begun.
+    /// Watches leases. The future resolves to a [`Watch`] that has already started.
     ///
     /// ```no_run
     /// # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
@@ -80,12 +79,12 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub fn watch(&self) -> WatchLeases {
         WatchLeases { raw: self.raw_calls().clone(), request: WatchRequest::default(), requires_quorum: false }
     }
 
-    /// Creates a lease, or edits its labels, annotations and retention. A holder stays as it is.
+    /// Creates a lease, or edits its labels, annotations and retention. This does not affect its holder.
     ///
     /// ```no_run
     /// # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
@@ -95,9 +94,9 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Misuse`] if nothing is set. A request with [`if_revision`](PutLease::if_revision) or
-    /// [`must_not_exist`](PutLease::must_not_exist) is not sent twice, so that a lost answer is
-    /// [`Error::OutcomeUnknown`]. For others, see [`strict_writes`](crate::ClientBuilder::strict_writes).
+    /// [`Error::Misuse`] if no field is set. A request with [`if_revision`](PutLease::if_revision) or
+    /// [`must_not_exist`](PutLease::must_not_exist) is never sent twice, so a lost response causes
+    /// [`Error::OutcomeUnknown`]. For other requests, see [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub fn put(&self, name: impl Into<String>) -> PutLease {
         PutLease {
             raw: self.raw_calls().clone(),
@@ -106,39 +105,39 @@ impl Client {
         }
     }
 
-    /// Deletes a lease, and returns it as it was. The request is not sent twice: the second one might delete another
-    /// lease, created in between.
+    /// Deletes a lease, and returns its last state. The request is never sent twice, because a retry could delete a
+    /// lease that was recreated in the meantime.
     ///
     /// # Errors
-    /// [`Error::Refused`] if there is no such lease, or if it is held or waited for and [`force`](DeleteLease::force)
-    /// is not set. [`Error::OutcomeUnknown`] if the answer was lost.
+    /// [`Error::Refused`] if the lease does not exist, or if it has a holder or waiters and
+    /// [`force`](DeleteLease::force) is not set. [`Error::OutcomeUnknown`] if the response was lost.
     pub fn delete(&self, name: impl Into<String>) -> DeleteLease {
         let request = DeleteRequest { name: name.into(), ..DeleteRequest::default() };
         DeleteLease { raw: self.raw_calls().clone(), request }
     }
 
-    /// Ends a hold by its token, or an attempt by its holder and request id. For a lease that this process holds, use
-    /// [`Lease::release`](crate::Lease::release).
+    /// Releases a lease by its token, or cancels an acquire by its holder name and request id. For a lease that this
+    /// process holds, use [`Lease::release`](crate::Lease::release).
     ///
     /// # Errors
-    /// The request is repeated until the request timeout, and then fails with [`Error::NotApplied`] or
-    /// [`Error::OutcomeUnknown`]. A hold that nobody renews runs out by itself.
+    /// The request is retried until the request timeout, and then fails with [`Error::NotApplied`] or
+    /// [`Error::OutcomeUnknown`]. A lease that is not renewed expires anyway.
     pub fn release(&self, name: impl Into<String>) -> ReleaseLease {
         let request = ReleaseRequest { name: name.into(), ..ReleaseRequest::default() };
         ReleaseLease { raw: self.raw_calls().clone(), request }
     }
 
-    /// Returns the past and present holds of a lease.
+    /// Returns the past and current ownership periods of a lease.
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub fn history(&self, name: impl Into<String>) -> GetHistory {
         let request = HistoryRequest { name: name.into(), ..HistoryRequest::default() };
         GetHistory { raw: self.raw_calls().clone(), request }
     }
 }
 
-/// A request for one lease; made by [`Client::get`].
+/// A request to read one lease, created by [`Client::get`].
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent when it is awaited"]
 pub struct GetLease {
@@ -150,10 +149,10 @@ impl GetLease {
     setters! {
         /// Sets the namespace. Default: `default`.
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Reads from the state of one replica, without asking the raft leader whether it is the newest. The answer may
-        /// be long outdated if that replica is cut off. Default: no.
+        /// Reads one replica's local state, without checking with the Raft leader that it is current. If that replica
+        /// is partitioned, the response may be very stale. Default: `false`.
         stale(stale: bool) => request.stale = stale;
-        /// Returns who waits for the lease as well, in [`LeaseInfo::queue`]. Default: no.
+        /// Also returns the waiters, in [`LeaseInfo::queue`]. Default: `false`.
         include_queue(include: bool) => request.include_queue = include;
     }
 }
@@ -167,7 +166,7 @@ impl IntoFuture for GetLease {
     }
 }
 
-/// A request for many leases; made by [`Client::list`].
+/// A request to list leases, created by [`Client::list`].
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent when it is awaited"]
 pub struct ListLeases {
@@ -179,15 +178,15 @@ impl ListLeases {
     setters! {
         /// Sets the namespace. Default: `default`.
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Lists the leases of all namespaces. Default: no.
+        /// Lists the leases in all namespaces. Default: `false`.
         all_namespaces(all: bool) => request.all_namespaces = all;
-        /// Lists only leases whose labels match, in the syntax of Kubernetes: `app=web,tier in (a,b),!old`. Default:
-        /// all.
+        /// Lists only the leases that match this Kubernetes label selector, such as `app=web,tier in (a,b),!old`.
+        /// Default: all leases.
         selector(selector: impl Into<String>) => request.label_selector = selector.into();
-        /// Lists the subleases of the lease of this name, ordered by number, and no other leases. Free ones are kept
-        /// for an hour. Default: no subleases are listed.
+        /// Lists only the permits, read locks or shards of the lease with this name, ordered by number. Free ones are
+        /// stored for an hour. By default, they are not listed.
         subleases_of(name: impl Into<String>) => request.subleases_of = name.into();
-        /// Reads from the state of one replica, without asking the raft leader whether it is the newest. Default: no.
+        /// Reads one replica's local state, without checking with the Raft leader that it is current. Default: `false`.
         stale(stale: bool) => request.stale = stale;
     }
 }
@@ -204,7 +203,7 @@ impl IntoFuture for ListLeases {
     }
 }
 
-/// A request to watch leases; made by [`Client::watch`].
+/// A request to watch leases, created by [`Client::watch`].
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent when it is awaited"]
 pub struct WatchLeases {
@@ -217,24 +216,25 @@ impl WatchLeases {
     setters! {
         /// Sets the namespace. Default: `default`.
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Watches the leases of all namespaces. Default: no.
+        /// Watches the leases in all namespaces. Default: `false`.
         all_namespaces(all: bool) => request.all_namespaces = all;
-        /// Watches only the lease or sublease of this name. Default: all leases of the namespace.
+        /// Watches only the lease, permit, read lock or shard with this name. Default: all leases in the namespace.
         name(name: impl Into<String>) => request.name = name.into();
-        /// Watches the subleases of the lease of this name, and no other leases. It excludes [`name`](Self::name).
-        /// Default: no subleases are watched.
+        /// Watches only the permits, read locks or shards of the lease with this name. This cannot be combined with
+        /// [`name`](Self::name). By default, they are not watched.
         subleases_of(name: impl Into<String>) => request.subleases_of = name.into();
-        /// Watches only leases whose labels match, in the syntax of Kubernetes. Default: all.
+        /// Watches only the leases that match this Kubernetes label selector. Default: all leases.
         selector(selector: impl Into<String>) => request.label_selector = selector.into();
-        /// Begins with the first change after this revision. Default: with the first change after the watch has begun.
+        /// Starts with the first change after this revision. Default: the first change after the watch starts.
         after_revision(revision: u64) => request.after_revision = revision;
-        /// Returns the leases that exist first, as events of the kind `Created`. Goes with no
-        /// [`after_revision`](Self::after_revision). Default: no.
+        /// First returns the existing leases, as `Created` events. This cannot be combined with
+        /// [`after_revision`](Self::after_revision). Default: `false`.
         send_initial(send_initial: bool) => request.send_initial = send_initial;
-        /// Returns renewals as well. Default: no.
+        /// Also returns renewals. Default: `false`.
         include_renewals(include: bool) => request.include_renewals = include;
-        /// Makes [`Watch::next`] fail with [`Error::NotApplied`] within 15 s after the watch has lost contact with a
-        /// quorum, and return as soon as it has contact again. Default: no, any replica that responds will do.
+        /// Makes [`Watch::next`] fail with [`Error::NotApplied`] within 15 s after the watch loses contact with a
+        /// quorum, and return as soon as contact is restored. Default: `false`, so the watch uses any replica that
+        /// responds.
         require_quorum(require: bool) => requires_quorum = require;
     }
 }
@@ -255,32 +255,33 @@ impl IntoFuture for WatchLeases {
     }
 }
 
-/// A watch of leases. It resumes on another replica when one fails, without gaps and without repeats.
+/// A watch on leases. If its replica fails, it resumes on another one without gaps or duplicates.
 #[derive(Debug)]
 pub struct Watch {
     stream: WatchStream,
 }
 
 impl Watch {
-    /// Waits for the next events. Their list is empty now and then, when [`Watch::revision`] has moved on without a
-    /// change that is watched. If the future is dropped, nothing is lost.
+    /// Waits for the next events. The list is occasionally empty, when [`Watch::revision`] has advanced without a
+    /// matching change. This method is cancel safe: dropping the future loses nothing.
     ///
     /// # Errors
-    /// [`Error::Relist`] if changes were missed that the cluster does not remember: list again, and watch from the
-    /// revision of that list. After [`Error::NotApplied`] (no replica answered within the request timeout) the next
-    /// call goes on from the same revision.
+    /// [`Error::Relist`] if the watch missed changes that have been compacted. List the leases again, and watch from
+    /// the revision of that list. [`Error::NotApplied`] if no replica responds within the request timeout. The next
+    /// call then resumes from the same revision.
     pub async fn next(&mut self) -> Result<Vec<LeaseEvent>, Error> {
         Ok(self.stream.next().await?.events.into_iter().map(convert::event).collect())
     }
 
-    /// Returns the revision up to which every event was returned. A later watch after it misses nothing.
+    /// Returns the revision up to which all events have been returned. A new watch that starts after this revision
+    /// misses no changes.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.stream.revision()
     }
 }
 
-/// A request to create or edit a lease; made by [`Client::put`].
+/// A request to create or edit a lease, created by [`Client::put`].
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent when it is awaited"]
 pub struct PutLease {
@@ -297,22 +298,22 @@ impl PutLease {
         self
     }
 
-    /// Replaces all labels. Default: they stay as they are; a new lease has none.
+    /// Replaces all labels. By default, the labels are unchanged, and a new lease has none.
     pub fn labels<K: Into<String>, V: Into<String>>(mut self, labels: impl IntoIterator<Item = (K, V)>) -> Self {
         self.request.labels = pairs(labels);
         self.fields.push("labels");
         self
     }
 
-    /// Replaces all annotations. Default: they stay as they are; a new lease has none.
+    /// Replaces all annotations. By default, the annotations are unchanged, and a new lease has none.
     pub fn annotations<K: Into<String>, V: Into<String>>(mut self, pairs: impl IntoIterator<Item = (K, V)>) -> Self {
         self.request.annotations = self::pairs(pairs);
         self.fields.push("annotations");
         self
     }
 
-    /// Sets how long the lease is kept once nobody holds or waits for it; `None` keeps it for ever. Default: the
-    /// retention stays as it is; a new lease is kept for ever.
+    /// Sets how long the lease is stored once it has no holder and no waiters. `None` means indefinitely. By default,
+    /// the retention is unchanged, and a new lease is stored indefinitely.
     pub fn retention(mut self, retention: impl Into<Option<Duration>>) -> Self {
         self.request.retention = retention.into().and_then(|retention| retention.try_into().ok());
         self.fields.push("retention");
@@ -320,9 +321,9 @@ impl PutLease {
     }
 
     setters! {
-        /// Changes the lease only if this is the revision of its last change. Default: in any case.
+        /// Updates the lease only if its last change has this revision. Default: no condition.
         if_revision(revision: u64) => request.if_revision = revision;
-        /// Creates the lease, and fails if it exists. Default: no.
+        /// Creates the lease, and fails if it already exists. Default: `false`.
         must_not_exist(must_not_exist: bool) => request.must_not_exist = must_not_exist;
     }
 }
@@ -350,7 +351,7 @@ fn pairs<K: Into<String>, V: Into<String>>(pairs: impl IntoIterator<Item = (K, V
     pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect()
 }
 
-/// A request to delete a lease; made by [`Client::delete`].
+/// A request to delete a lease, created by [`Client::delete`].
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent when it is awaited"]
 pub struct DeleteLease {
@@ -362,10 +363,10 @@ impl DeleteLease {
     setters! {
         /// Sets the namespace. Default: `default`.
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Deletes the lease only if this is the revision of its last change. Default: in any case.
+        /// Deletes the lease only if its last change has this revision. Default: no condition.
         if_revision(revision: u64) => request.if_revision = revision;
-        /// Deletes the lease even while it is held or waited for. Its holder may go on for a moment, until its next
-        /// renewal fails. Default: no.
+        /// Deletes the lease even if it has a holder or waiters. The holder may keep working until its next renewal
+        /// fails, and only the fencing token protects your resources until then. Default: `false`.
         force(force: bool) => request.force = force;
     }
 }
@@ -379,7 +380,7 @@ impl IntoFuture for DeleteLease {
     }
 }
 
-/// A request to end a hold or an attempt; made by [`Client::release`].
+/// A request to release a lease or cancel an acquire, created by [`Client::release`].
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent when it is awaited"]
 pub struct ReleaseLease {
@@ -391,15 +392,15 @@ impl ReleaseLease {
     setters! {
         /// Sets the namespace. Default: `default`.
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Names the hold by its fencing token.
+        /// Identifies the grant by its fencing token.
         token(token: u64) => request.token = token;
-        /// Names an attempt whose token never arrived, together with [`request_id`](Self::request_id).
+        /// Together with [`request_id`](Self::request_id), identifies an acquire whose token you never received.
         holder(holder: impl Into<String>) => request.holder = holder.into();
-        /// Names an attempt whose token never arrived, together with [`holder`](Self::holder). Should the attempt reach
-        /// the cluster late, it is not granted.
+        /// Together with [`holder`](Self::holder), identifies an acquire whose token you never received. If that
+        /// acquire reaches the cluster later, it is not granted.
         request_id(id: impl Into<String>) => request.request_id = id.into();
-        /// Names the waiter that shall be next, by its holder name. It goes with [`token`](Self::token). The release is
-        /// made even if nobody of that name waits. Default: the first waiter.
+        /// Designates the next holder by its holder name. Use it with [`token`](Self::token). The lease is released
+        /// even if no waiter has this name. Default: the first waiter.
         successor(holder: impl Into<String>) => request.successor = holder.into();
     }
 }
@@ -416,7 +417,7 @@ impl IntoFuture for ReleaseLease {
     }
 }
 
-/// A request for the holds of a lease; made by [`Client::history`].
+/// A request for the history of a lease, created by [`Client::history`].
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent when it is awaited"]
 pub struct GetHistory {
@@ -428,7 +429,7 @@ impl GetHistory {
     setters! {
         /// Sets the namespace. Default: `default`.
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Sets the largest number of holds to return, from 1 to 1,000. Default: 100.
+        /// Sets the maximum number of ownership periods to return, from 1 to 1,000. Default: 100.
         limit(limit: u32) => request.limit = limit;
     }
 }

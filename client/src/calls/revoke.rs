@@ -38,11 +38,11 @@ impl RawClient {
         }
     }
 
-    /// Ends a hold without the consent of its holder. If the request has no token, the present one is read first, so
-    /// that a repeat cannot end the next hold.
+    /// Removes a holder without its cooperation. If the request has no token, the client first reads the current token,
+    /// so that a retry cannot revoke the next holder.
     ///
     /// # Errors
-    /// The errors of [`Client::revoke`].
+    /// The same errors as [`Client::revoke`].
     pub async fn revoke(&self, mut request: RevokeRequest) -> Result<RevokeResponse, Error> {
         if request.token == 0 {
             match self.present_hold(&request.namespace, &request.name).await? {
@@ -60,24 +60,26 @@ impl RawClient {
 }
 
 impl Client {
-    /// Ends a hold without the consent of its holder. The lease stays, and goes to the next waiter in the same change.
-    /// The future returns the token that was revoked, or `None` if there was no such hold or it had ended otherwise.
+    /// Removes the holder without its cooperation, and atomically grants the lease to the next waiter. The lease is not
+    /// deleted. The future resolves to the revoked token, or to `None` if there was no such grant or it had already
+    /// ended.
     ///
-    /// **The old holder may go on until its next renewal**, or until its deadline if it cannot reach the cluster. In
-    /// that time only the fencing token protects a resource.
+    /// **The old holder may keep working until its next renewal**, or until its deadline if it cannot reach the
+    /// cluster. Until then, only the fencing token protects your resources.
     ///
     /// # Errors
-    /// [`Error::Refused`] if there is no such lease, if the cluster version is below 6, and with the reason
-    /// `LEASE_IS_SHARED` if subleases are held: revoke those, as `NAME:NUMBER`. The request is repeated until the
-    /// request timeout, and then fails with [`Error::NotApplied`] or [`Error::OutcomeUnknown`]. It is sent only once if
-    /// it has no token and this client may not read the lease.
+    /// [`Error::Refused`] if the lease does not exist, or if the cluster version is below 6. The reason is
+    /// `LEASE_IS_SHARED` if permits, read locks or shards are held: revoke those individually, as `NAME:NUMBER`. The
+    /// request is retried until the request timeout, and then fails with [`Error::NotApplied`] or
+    /// [`Error::OutcomeUnknown`]. It is sent only once if it has no token and this client lacks permission to read the
+    /// lease.
     pub fn revoke(&self, name: impl Into<String>) -> RevokeLease {
         let request = RevokeRequest { name: name.into(), ..RevokeRequest::default() };
         RevokeLease { raw: self.raw_calls().clone(), request }
     }
 }
 
-/// A request to end the hold of somebody else; made by [`Client::revoke`].
+/// A request to revoke a lease, created by [`Client::revoke`].
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent when it is awaited"]
 pub struct RevokeLease {
@@ -89,7 +91,7 @@ impl RevokeLease {
     setters! {
         /// Sets the namespace. Default: `default`.
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Names the hold by its fencing token. Default: the hold that the lease has when the request is awaited.
+        /// Identifies the grant by its fencing token. Default: the grant that is current when you await the request.
         token(token: u64) => request.token = token;
     }
 }

@@ -23,11 +23,11 @@ use crate::{
 const CALL: &str = "yield";
 
 impl RawClient {
-    /// Asks a holder to step down. If the request has no token, the present one is read first, so that a repeat cannot
-    /// ask the next holder.
+    /// Asks a holder to step down. If the request has no token, the client first reads the current token, so that a
+    /// retry cannot affect the next holder.
     ///
     /// # Errors
-    /// The errors of [`Client::request_yield`].
+    /// The same errors as [`Client::request_yield`].
     pub async fn request_yield(&self, mut request: YieldRequest) -> Result<YieldResponse, Error> {
         if request.token == 0 {
             match self.present_hold(&request.namespace, &request.name).await? {
@@ -51,25 +51,27 @@ impl RawClient {
 }
 
 impl Client {
-    /// Asks the holder of a lease, or of a sublease (`NAME:NUMBER`), to step down. The future returns the token of the
-    /// hold that yields, or `None` if there is no such hold. It does not wait for the next holder.
+    /// Asks the holder of a lease to step down. For a permit, read lock or shard, use the name `NAME:NUMBER`. The
+    /// future resolves to the yielding holder's token, or to `None` if there is no such holder. It does not wait for
+    /// the next holder.
     ///
-    /// The holder [hears of it](crate::Lease::yield_requested) at its next renewal, and can renew for the drain time.
-    /// Its hold ends only by its release or at its deadline, so unlike [`Client::revoke`] this never lets two work at
-    /// once. A second request can only bring the time forward.
+    /// The holder [learns of the request](crate::Lease::yield_requested) at its next renewal, and can keep renewing
+    /// during the drain time. Its ownership ends only on release or expiry, so unlike [`Client::revoke`], a yield never
+    /// makes two holders overlap. A second request can shorten the drain time, but cannot extend it.
     ///
     /// # Errors
-    /// [`Error::Refused`] if there is no such lease, if the cluster version is below 7, with the reason
-    /// `NO_SUCH_WAITER` if the successor does not wait, and with `LEASE_IS_SHARED` if subleases are held.
-    /// [`Error::Misuse`] for a wrong option, and from a replica that does not know the call. The request is repeated as
-    /// that of [`Client::revoke`] is. With a successor, see [`strict_writes`](crate::ClientBuilder::strict_writes).
+    /// [`Error::Refused`] if the lease does not exist, or if the cluster version is below 7. The reason is
+    /// `NO_SUCH_WAITER` if the successor is not in the queue, and `LEASE_IS_SHARED` if permits, read locks or shards
+    /// are held. [`Error::Misuse`] if an option is invalid, or if the replica does not support the call. The request is
+    /// retried in the same way as [`Client::revoke`]. If it has a successor, see
+    /// [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub fn request_yield(&self, name: impl Into<String>) -> RequestYield {
         let request = YieldRequest { name: name.into(), ..YieldRequest::default() };
         RequestYield { raw: self.raw_calls().clone(), request, drain: None, successor: None }
     }
 }
 
-/// A request to a holder to step down; made by [`Client::request_yield`].
+/// A request for a holder to step down, created by [`Client::request_yield`].
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent when it is awaited"]
 pub struct RequestYield {
@@ -83,13 +85,13 @@ impl RequestYield {
     setters! {
         /// Sets the namespace. Default: `default`.
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Names the hold by its fencing token. Default: the hold that the lease has when the request is awaited.
+        /// Identifies the grant by its fencing token. Default: the grant that is current when you await the request.
         token(token: u64) => request.token = token;
-        /// Sets how long the hold can still be renewed; at most 24 h. Default: the drain time that the holder has
-        /// named, or else its duration.
+        /// Sets how much longer the holder can renew the lease, up to 24 h. Default: the holder's own drain time, or
+        /// its duration if it has none.
         drain(time: Duration) => drain = Some(time);
-        /// Names the waiter that shall be next, by its holder name. No priority preempts its hold. Default: the first
-        /// waiter.
+        /// Designates the next holder by its holder name. Waiters with a higher priority cannot preempt it. Default:
+        /// the first waiter.
         successor(holder: impl Into<String>) => successor = Some(holder.into());
     }
 }

@@ -41,22 +41,22 @@ pub(crate) enum Wait {
 /// One step of a [`LeaseAttempt`].
 #[derive(Debug)]
 pub enum Step {
-    /// The attempt waits in the queue. Returned again when the position changes.
+    /// The attempt is waiting in the queue. This step is returned again whenever the position changes.
     Queued {
-        /// The position in the queue; 1 is next.
+        /// The queue position, where 1 is next.
         position: u32,
-        /// The lease, with its present holder.
+        /// The lease, with its current holder.
         lease: Box<LeaseInfo>,
     },
     /// This process holds the lease. This is the last step.
     Held(Lease),
-    /// Somebody else holds the lease, and the wait is over. This is the last step.
+    /// Another client holds the lease, and the wait has timed out. This is the last step.
     Denied(Box<LeaseInfo>),
 }
 
-/// An attempt to get a lease, step by step; made by [`LeaseBuilder::begin`](crate::LeaseBuilder::begin).
+/// A step-by-step attempt to acquire a lease, created by [`LeaseBuilder::begin`](crate::LeaseBuilder::begin).
 ///
-/// It keeps its place in the queue when its replica dies. Dropping it gives up the place, or the grant, in the
+/// It keeps its queue position if its replica fails. Dropping it leaves the queue, or releases the grant, in the
 /// background.
 #[derive(Debug)]
 pub struct LeaseAttempt {
@@ -122,12 +122,12 @@ impl LeaseAttempt {
         &self.request.holder
     }
 
-    /// Waits for the next step. If the future is dropped, nothing is lost: the next call returns that step.
+    /// Waits for the next step. This method is cancel safe: if you drop the future, the next call returns that step.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if no replica answered in time. [`Error::OutcomeUnknown`] if the lease may have been
-    /// granted, or if responses were too slow to use the grant; then it is released in the background.
-    /// [`Error::Refused`] and [`Error::Misuse`] as for every call. The next call after an error begins a new attempt.
+    /// [`Error::NotApplied`] if no replica responds in time. [`Error::OutcomeUnknown`] if the lease may have been
+    /// granted, or if responses were too slow to use the grant. The SDK then releases it in the background.
+    /// [`Error::Refused`] and [`Error::Misuse`] as for any call. After an error, the next call starts a new attempt.
     pub async fn next(&mut self) -> Result<Step, Error> {
         loop {
             match &mut self.state {
@@ -151,7 +151,7 @@ impl LeaseAttempt {
                         return Ok(Step::Held(lease));
                     }
                 }
-                State::Decided => return Err(Error::misuse(self.text(), "it was decided before")),
+                State::Decided => return Err(Error::misuse(self.text(), "this attempt has already finished")),
             }
         }
     }
@@ -209,7 +209,11 @@ impl LeaseAttempt {
             Some(Answer::Ended(Ended { token, reason })) => {
                 let reason = convert::end_reason(reason).unwrap_or(EndReason::Other);
                 if reason == EndReason::AlreadyDone {
-                    return Err(self.failed(ended(self.text(), reason, "the due time is completed".into())));
+                    return Err(self.failed(ended(
+                        self.text(),
+                        reason,
+                        "the run for this scheduled time is already completed".into(),
+                    )));
                 }
                 // The place has lapsed, and nothing was granted under the request id that the caller has chosen.
                 if reason == EndReason::Detached && token == 0 && !self.is_past_deadline() {
@@ -217,21 +221,22 @@ impl LeaseAttempt {
                     self.state = State::Begin;
                     return Ok(None);
                 }
-                let message = format!("this request id was granted token {token} before, which has ended: {reason}");
+                let message =
+                    format!("this request id was already granted token {token}, and that grant has ended: {reason}");
                 Err(self.failed(Error::refused(self.text(), message)))
             }
             Some(Answer::Granted(_) | Answer::Offered(_)) | None => {
-                Err(self.failed(Error::refused(self.text(), "the answer is neither a grant nor a denial".into())))
+                Err(self.failed(Error::refused(self.text(), "the response is neither a grant nor a denial".into())))
             }
         }
     }
 
-    /// Gives up the place in the queue, or the grant, and returns when the cluster has confirmed it. Dropping the
-    /// attempt does the same in the background, if the runtime lives on.
+    /// Leaves the queue or releases the grant, and waits for the cluster to confirm it. Dropping the attempt does the
+    /// same in the background, provided that the runtime keeps running.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed it within the request timeout. A
-    /// grant then runs out by itself.
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirms the request within the request
+    /// timeout. Any grant then expires.
     pub async fn give_up(mut self) -> Result<(), Error> {
         match std::mem::replace(&mut self.state, State::Decided) {
             State::Acquiring(stream) if stream.is_undecided() => (*stream).give_up().await,
@@ -315,7 +320,7 @@ impl LeaseAttempt {
             }
             Ok(None) => {
                 return Err(
-                    self.failed(Error::refused(self.text(), "the answer to the claim is empty".into()).in_doubt())
+                    self.failed(Error::refused(self.text(), "the response to the claim is empty".into()).in_doubt())
                 );
             }
             // The grant may be claimed until the cluster says otherwise, because the lease clock stands still while

@@ -12,9 +12,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::held::hold::Hold;
 
-/// A signal that tells work under a lease to stop.
+/// A signal to stop the work under a lease.
 ///
-/// It fires once, and stays so. Clones fire together; give one to everything that works under the lease.
+/// It fires once and never resets. All clones fire together, so pass one to every task and thread that works under the
+/// lease. After a revocation, forced deletion or reclaim, another client may hold the lease before the signal fires.
+/// Only the [fencing token](crate::Lease::token) protects your resources then.
 #[derive(Clone, Debug)]
 pub struct Cancellation {
     pub(crate) token: CancellationToken,
@@ -35,15 +37,15 @@ impl Cancellation {
         self.token.cancel();
     }
 
-    /// Waits until the signal fires; returns at once if it has fired before. The future may be dropped at any time.
+    /// Waits until the signal fires, or returns immediately if it already has. You can drop the future at any time.
     pub async fn cancelled(&self) {
         let mut fired = pin!(self.token.cancelled());
         // After a pause of the process, this future may be polled before any timer fires.
         poll_fn(|context| if self.is_cancelled() { Poll::Ready(()) } else { fired.as_mut().poll(context) }).await;
     }
 
-    /// Tells whether the work must stop. It reads the clock, so it is correct on any thread, even while the runtime is
-    /// blocked.
+    /// Returns whether the work must stop. It reads the clock, so it is correct on any thread, even while the runtime
+    /// is blocked.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         self.hold.upgrade().is_some_and(|hold| hold.lost().is_some()) || self.token.is_cancelled()

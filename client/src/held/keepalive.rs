@@ -370,7 +370,7 @@ impl Task {
 }
 
 fn missing_result() -> Error {
-    let message = "the answer has too few results".into();
+    let message = "the response has too few results".into();
     Error::OutcomeUnknown(Box::new(Failure::new("renew".into(), String::new(), Code::Internal, message)))
 }
 

@@ -37,17 +37,19 @@ use crate::{
 
 const MAX_REPORT_WAIT: Duration = Duration::from_millis(500);
 
-/// A lease that this process holds. It is renewed in the background until it is released, lost or dropped.
+/// A lease that this process holds. The SDK renews it in the background until it is released, lost or dropped.
 ///
-/// - End the work under the lease when [`Lease::cancellation`] fires, or when [`Lease::lost`] returns.
-/// - Send [`Lease::token`] with every write that matters, so that its receiver can refuse an earlier holder
-///   ([`FencedWriter`](crate::FencedWriter)).
-/// - Finish the work and release the lease when [`Lease::yield_requested`] returns.
-/// - End with [`Lease::release`], which hands the lease over at once. Dropping the handle only stops the renewals:
-///   nobody else gets the lease before it runs out. The same holds for a panic, unless
-///   [`release_on_panic`](crate::LeaseBuilder::release_on_panic) is set.
-/// - Release it after a loss too, once the work has ended: the cluster keeps a hold through an outage, and the next
-///   holder would wait for it. A lost leadership, run or shard that is dropped is released after its deadline.
+/// - Stop your work when [`Lease::cancellation`] fires or [`Lease::lost`] returns.
+/// - Send [`Lease::token`] with every important write, so that the receiver can reject a former holder (see
+///   [`FencedWriter`](crate::FencedWriter)). This is your only protection after a long pause, and after a revocation,
+///   forced deletion or reclaim, which can grant the lease to another client before this process finds out.
+/// - Finish your work and release the lease when [`Lease::yield_requested`] returns.
+/// - When you are done, call [`Lease::release`] to hand the lease over immediately. Dropping the handle only stops the
+///   renewals, so waiters must wait for the lease to expire. The same applies to a panic, unless you set
+///   [`release_on_panic`](crate::LeaseBuilder::release_on_panic).
+/// - Also release the lease after a loss, once your work has stopped. Leases do not expire during a cluster outage, so
+///   the next holder would otherwise have to wait. If you drop a lost leadership, run or shard, the SDK releases it
+///   after its deadline.
 #[derive(Debug)]
 #[must_use = "dropping the handle stops the renewals"]
 pub struct Lease {
@@ -126,21 +128,21 @@ impl Lease {
         &self.hold.namespace
     }
 
-    /// Returns the name of the lease as it was asked for, and so without the number of a sublease.
+    /// Returns the name of the lease as you requested it, without the number of a permit, read lock or shard.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.hold.name
     }
 
-    /// Returns the number of a shard, or of the sublease if the lease was asked for with a
-    /// [`limit`](crate::LeaseBuilder::limit) or [`shared`](crate::LeaseBuilder::shared). It is below the count or the
-    /// limit, and no other present holder has it.
+    /// Returns the number of a shard, a [permit](crate::LeaseBuilder::limit) or a
+    /// [read lock](crate::LeaseBuilder::shared). It is below the shard count or the limit, and unique among the current
+    /// holders.
     #[must_use]
     pub fn number(&self) -> Option<u32> {
         self.number
     }
 
-    /// Returns the due time of the run, if the lease was asked for with [`once`](crate::LeaseBuilder::once).
+    /// Returns the scheduled time of the run, if the lease was acquired with [`once`](crate::LeaseBuilder::once).
     #[must_use]
     pub fn due_time(&self) -> Option<SystemTime> {
         self.due_time
@@ -152,48 +154,53 @@ impl Lease {
         &self.hold.holder
     }
 
-    /// Returns the fencing token. It is larger than every token that this lease ever had before, and below 2^53. It is
-    /// public and no credential.
+    /// Returns the fencing token. It is larger than all earlier tokens of this lease, and below 2^53. It is not a
+    /// secret or a credential.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.hold.token
     }
 
-    /// Tells whether this process holds the lease, by the clock as it is now. Once false, it stays false.
+    /// Returns whether this process holds the lease, based on the current clock reading. Once false, it stays false.
     ///
-    /// `true` means that nobody else held the lease when the clock was read, unless it was revoked, force-deleted or
-    /// reclaimed since the last renewal. The process can also be paused right after the call, and act too late. Only
-    /// the token protects against these.
+    /// `true` means that no other client held the lease when the clock was read, unless the lease was revoked,
+    /// force-deleted or reclaimed since the last renewal. The process can also be paused right after the call, and then
+    /// act too late. Only the [fencing token](Lease::token) protects your resources in these cases.
     #[must_use]
     pub fn is_held(&self) -> bool {
         !self.hold.until_give_up().is_zero()
     }
 
-    /// Waits until this process does not hold the lease any more, and returns the reason. Later calls return the same
-    /// reason at once. The future may be dropped at any time.
+    /// Waits until this process no longer holds the lease, and returns the reason. Later calls return the same reason
+    /// immediately. You can drop the future at any time.
+    ///
+    /// If renewals fail, this returns before the lease expires. After a revocation, forced deletion or reclaim, this
+    /// process finds out only at its next renewal, when another client may already hold the lease. Only the
+    /// [fencing token](Lease::token) protects your resources then.
     pub async fn lost(&self) -> LostReason {
         self.cancellation().cancelled().await;
         // The reason is set before the token is cancelled.
         self.hold.lost().unwrap_or(LostReason::NotRenewed(None))
     }
 
-    /// Returns the reason why this process does not hold the lease any more, by the clock as it is now.
+    /// Returns why this process no longer holds the lease, based on the current clock reading. Returns `None` while it
+    /// holds the lease.
     #[must_use]
     pub fn lost_reason(&self) -> Option<LostReason> {
         self.hold.lost()
     }
 
-    /// Waits until this process hears that it is asked to yield, which it does at a renewal. The lease stays held, and
-    /// is renewed for [`Lease::yield_in`]: finish the work, and release it. After that time it is lost with
+    /// Waits until a renewal reports that this process has been asked to yield. The lease is still held, and is renewed
+    /// for [`Lease::yield_in`]. Finish your work and release the lease within that time. Otherwise, it is lost with
     /// [`EndReason::Preempted`].
     ///
-    /// A lease can be lost without this signal, for example after a short drain time, so wait for [`Lease::lost`] as
-    /// well. Later calls return at once. The future may be dropped at any time.
+    /// A lease can be lost without this signal, for example after a short drain time, so also wait for [`Lease::lost`].
+    /// Later calls return immediately. You can drop the future at any time.
     pub async fn yield_requested(&self) {
         self.hold.yield_requested().cancelled().await;
     }
 
-    /// Returns the time for which the lease can still be renewed; `None` unless [`Lease::yield_requested`] has fired.
+    /// Returns how much longer the lease can be renewed, or `None` if [`Lease::yield_requested`] has not fired.
     #[must_use]
     pub fn yield_in(&self) -> Option<Duration> {
         self.hold.yield_in()
@@ -201,42 +208,47 @@ impl Lease {
 
     /// Returns a signal that fires when the lease is lost, released or dropped.
     ///
-    /// If renewals fail, it fires [`stop_before`](crate::LeaseBuilder::stop_before) the deadline, and so before anybody
-    /// else can be granted the lease, even while the runtime is blocked.
+    /// If renewals fail, it fires [`stop_before`](crate::LeaseBuilder::stop_before) ahead of the deadline, and
+    /// therefore before the lease expires, even while the runtime is blocked. After a revocation, forced deletion or
+    /// reclaim, this process finds out only at its next renewal, when another client may already hold the lease. Only
+    /// the [fencing token](Lease::token) protects your resources then.
     #[must_use]
     pub fn cancellation(&self) -> Cancellation {
         Cancellation::of(&self.hold)
     }
 
-    /// Returns the reading of the client's clock before which nobody else is granted the lease. Renewals move it
-    /// forward.
+    /// Returns the deadline: the reading of the client's clock before which the lease does not expire. Renewals extend
+    /// it.
     ///
-    /// There are two exceptions: an operator revokes the hold or deletes the lease by force, or another process
-    /// acquires it under the same holder name with `reclaim`. The deadline counts from before the request was sent, and
-    /// is 0.2 % and 1 ms short, to allow for clocks that disagree. If the clock is slewed back and the machine is
-    /// suspended as well before the next renewal, only [`Lease::remaining`] and [`Lease::is_held`] count both.
+    /// Another client can be granted the lease earlier if an operator revokes or force-deletes it, or if a process with
+    /// the same holder name reclaims it. Only the [fencing token](Lease::token) protects your resources then.
+    ///
+    /// The deadline is measured from just before the request was sent, and is shortened by 0.2 % plus 1 ms to allow for
+    /// clock drift. If the clock is slewed back and the machine is also suspended before the next renewal, only
+    /// [`Lease::remaining`] and [`Lease::is_held`] account for both.
     #[must_use]
     pub fn deadline(&self) -> Readings {
         self.hold.deadline()
     }
 
-    /// Returns the time until [`Lease::deadline`]; zero after it, and as soon as the lease was released or the cluster
-    /// has ended it. After a loss because of failed renewals or a preemption, this is the time that is left to stop.
+    /// Returns the time until [`Lease::deadline`]. It is zero after the deadline, and once the lease has been released
+    /// or the cluster has reported that ownership ended. After failed renewals or a preemption, this is the time that
+    /// your work has left to stop.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.hold.until_deadline()
     }
 
-    /// Publishes other data, at most 4 KiB, under the same token. Watches get an event if the data differs. A failure
-    /// does not end the hold, and neither does dropping the future.
+    /// Replaces the holder data (up to 4 KiB) without changing the token. Watches receive an event if the data differs.
+    /// Neither a failure nor dropping the future ends ownership.
     ///
-    /// Calls take effect in their order: an attempt that arrives late never replaces the data of a later call.
-    /// All replicas must support cluster version 6.
+    /// Calls take effect in order: a delayed attempt never overwrites the data from a later call. All replicas must
+    /// support cluster version 6.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the lease is not held any more, or if a quota or the cluster version forbids the data.
-    /// [`Error::Misuse`] if it is too large. [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed
-    /// it within the request timeout, or before the lease was lost.
+    /// [`Error::Refused`] if the lease is no longer held, or if a quota or the cluster version does not allow the data.
+    /// [`Error::Misuse`] if the data is too large. [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica
+    /// confirms the change within the request timeout, or before the lease is lost.
     pub async fn set_data(&self, data: impl Into<Vec<u8>>) -> Result<(), Error> {
         let (namespace, name) = (self.hold.namespace.clone(), self.hold.name.clone());
         let call = format!("set the data of {namespace}/{name}");
@@ -265,14 +277,16 @@ impl Lease {
             }
         }
         let reason = self.lost_reason().unwrap_or(LostReason::NotRenewed(None));
-        let error = Error::refused(call, format!("the lease is not held any more: {reason}"));
+        let error = Error::refused(call, format!("the lease is no longer held: {reason}"));
         Err(if is_in_doubt { error.in_doubt() } else { error })
     }
 
-    /// Says how the work went. The result is sent with the completion or the release, and the history, watches and
-    /// metrics show it. The cluster keeps the first result that a hold sends, and drops all before its version 8.
+    /// Sets the result of the work. It is sent with the completion or the release, and appears in the history, watches
+    /// and metrics. The cluster keeps the first result that it receives for a grant. Before cluster version 8, it
+    /// discards all results.
     ///
-    /// A shard that is released with a failure pauses, and goes to another worker if there is one.
+    /// A shard that is released with a failure result is offered again after a backoff, to another worker if there is
+    /// one.
     pub fn set_result(&self, result: HoldResult) {
         self.hold.set_result(result);
     }
@@ -321,20 +335,22 @@ impl Lease {
         send_report(&self.raw, &self.hold);
     }
 
-    /// Names the due time of the run after this one, so that the job is overdue if nobody makes that run. It is sent
-    /// with [`Lease::complete`], without its fraction of a second, and counts only if it is after this due time.
+    /// Sets the scheduled time of the next run, so that the job becomes overdue if that run does not happen. The time
+    /// is truncated to whole seconds and sent with [`Lease::complete`]. It is ignored unless it is after this run's
+    /// scheduled time.
     pub fn set_next_due(&self, due: SystemTime) {
         self.next_due.store(prost_types::Timestamp::from(due).seconds, Ordering::Relaxed);
     }
 
-    /// Marks the due time of this run as done, so that nobody is granted it or an earlier one any more. The hold goes
-    /// on until it is released. The call may be repeated. It succeeds after a loss if the cluster has not ended the
-    /// hold yet. It reports a success, unless [`Lease::set_result`] has set another result.
+    /// Marks this run as completed, so that the cluster no longer grants this or any earlier scheduled time. You keep
+    /// the lease until you release it. The call is safe to retry, and succeeds even after a loss if the cluster has not
+    /// ended your ownership yet. It reports a success, unless you set another result with [`Lease::set_result`].
     ///
     /// # Errors
-    /// [`Error::Refused`] with the reason `HOLD_ENDED` if the hold has ended before it was completed: the lease is
-    /// lost, and a standby may run the job again. [`Error::Misuse`] if the lease is no run. [`Error::NotApplied`] or
-    /// [`Error::OutcomeUnknown`] if no replica confirmed it within the request timeout.
+    /// [`Error::Refused`] with the reason `HOLD_ENDED` if ownership ended before the run was completed. The lease is
+    /// then lost, and a standby may run the job again. [`Error::Misuse`] if the lease is not a scheduled run.
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirms the request within the request
+    /// timeout.
     pub async fn complete(&self) -> Result<(), Error> {
         self.complete_with(Some(self.hold.result().unwrap_or_else(HoldResult::success))).await
     }
@@ -344,7 +360,7 @@ impl Lease {
         if self.due_time.is_none() {
             return Err(Error::misuse(
                 format!("complete {namespace}/{name}"),
-                "it has no due time; ask for it with once",
+                "the lease has no scheduled time; acquire it with `once`",
             ));
         }
         let due = prost_types::Timestamp { seconds: self.next_due.load(Ordering::Relaxed), nanos: 0 };
@@ -363,28 +379,28 @@ impl Lease {
         completed.map(drop)
     }
 
-    /// Hands the lease over to the first waiter, in one change. The cancellation fires before anything is sent, so stop
-    /// the work first.
+    /// Releases the lease, and atomically grants it to the first waiter. The cancellation signal fires before the
+    /// request is sent, but the call does not wait for your work, so stop the work first.
     ///
-    /// The call may be repeated after an error, and after a loss; that is harmless, and after a preemption it spares
-    /// the next holder the wait for the deadline. If the future is dropped after its first poll, the release goes on in
-    /// the background, and [`Client::settled`](crate::Client::settled) waits for it.
+    /// It is safe to call this again after an error, or after a loss. After a preemption, it saves the next holder from
+    /// waiting for the deadline. If you drop the future after its first poll, the release continues in the background,
+    /// and [`Client::settled`](crate::Client::settled) waits for it.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed the release within the request
-    /// timeout. The lease then runs out by itself within its duration. If it was lost for want of renewals, the release
-    /// is repeated in the background until a replica answers.
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirms the request within the request
+    /// timeout. The lease then expires within its duration. If it was lost because renewals failed, the SDK retries the
+    /// release in the background until a replica responds.
     pub async fn release(&self) -> Result<(), Error> {
         self.send_release(release_of(&self.hold)).await
     }
 
-    /// Releases the lease as [`Lease::release`] does, and moves the waiter with this holder name to the front of the
-    /// queue. If nobody of that name waits, the first waiter is next as always. The same holds with a replica that does
-    /// not know successors.
+    /// Releases the lease like [`Lease::release`], and moves the waiter with this holder name to the front of the
+    /// queue. If no waiter has this name, or if the replica does not support successors, the first waiter is next as
+    /// usual.
     ///
     /// # Errors
-    /// [`Error::Misuse`] if the name is empty or too long; the lease then stays held. [`Error::Refused`] if the cluster
-    /// version is below 7; call [`Lease::release`] then. Otherwise the errors of that call.
+    /// [`Error::Misuse`] if the name is empty or too long, in which case you keep the lease. [`Error::Refused`] if the
+    /// cluster version is below 7: call [`Lease::release`] instead. Otherwise, the same errors as [`Lease::release`].
     pub async fn release_to(&self, successor: impl Into<String>) -> Result<(), Error> {
         let successor = successor.into();
         check_successor("release", &successor)?;

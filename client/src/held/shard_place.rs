@@ -86,12 +86,12 @@ impl Place {
                         return Err(ended(self.call.clone(), reason, message));
                     }
                     reason => {
-                        let message = format!("the place of this worker has ended: {reason}");
+                        let message = format!("this worker is no longer in the group: {reason}");
                         return Err(ended(self.call.clone(), reason, message));
                     }
                 },
                 Some(Answer::Granted(_)) | None => {
-                    return Err(Error::refused(self.call.clone(), "the answer is none for a worker".into()));
+                    return Err(Error::refused(self.call.clone(), "the response is not valid for a worker".into()));
                 }
             }
             self.ask_again().await;
@@ -121,7 +121,8 @@ impl Place {
 impl Drop for Place {
     /// Fails a worker that has not stopped: the runtime of its place is gone, and its group may live on in another.
     fn drop(&mut self) {
-        self.worker.note_failure(Error::refused(self.call.clone(), "the runtime that kept the place is gone".into()));
+        self.worker
+            .note_failure(Error::refused(self.call.clone(), "the runtime that ran this worker has shut down".into()));
     }
 }
 

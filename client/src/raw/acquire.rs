@@ -36,7 +36,7 @@ const MIN_WAIT: Duration = Duration::from_millis(1);
 /// The time that a replica has to end a stream after the decision.
 const STREAM_END_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One Acquire call. Dropping it gives up its place in the queue: the cluster notices the closed stream.
+/// One Acquire call. Dropping it closes the stream, which the cluster notices, and so gives up its queue position.
 #[derive(Debug)]
 pub struct AcquireStream {
     raw: RawClient,
@@ -72,7 +72,7 @@ pub struct AcquireStream {
 }
 
 impl RawClient {
-    /// Prepares an Acquire call, and makes a request id if there is none. Nothing is sent before the first
+    /// Prepares an Acquire call, and generates a request id if there is none. Nothing is sent until the first call to
     /// [`AcquireStream::next`] or [`AcquireStream::decision`].
     #[must_use]
     pub fn acquire(&self, mut request: AcquireRequest) -> AcquireStream {
@@ -113,43 +113,45 @@ impl RawClient {
 }
 
 impl AcquireStream {
-    /// Returns the request id. An id that you gave stays. One that was made for you changes if a replica granted it to
-    /// a stream that was gone, and took the grant back, or if very many later requests of this client have overtaken it.
+    /// Returns the request id. An id that you provided never changes. A generated id is replaced if a replica granted
+    /// the request on a closed stream and then withdrew the grant, or if very many later requests from this client have
+    /// overtaken it.
     #[must_use]
     pub fn request_id(&self) -> &str {
         &self.request.request_id
     }
 
-    /// Tells whether an attempt was cut off before its answer. That attempt may still reach the cluster, and be granted
-    /// for a moment even after a later one was denied. If the request id was made for you, such a grant is prevented;
-    /// if you gave the id, call [`AcquireStream::give_up`].
+    /// Returns whether an attempt was interrupted before its response. That attempt may still reach the cluster and be
+    /// granted briefly, even after a later attempt was denied. With a generated request id, the SDK prevents such a
+    /// grant. If you provided the id, call [`AcquireStream::give_up`].
     #[must_use]
     pub fn is_repeated(&self) -> bool {
         self.repeated
     }
 
-    /// Returns the time before the request was first sent. A granted duration counts from it.
+    /// Returns the clock reading from just before the request was first sent. A granted duration is measured from it.
     #[must_use]
     pub fn sent(&self) -> Readings {
         self.sent
     }
 
-    /// Returns the time before the attempt was sent whose stream brought the last answer. The `valid_for` of a grant
-    /// counts from it.
+    /// Returns the clock reading from just before the attempt that received the last response was sent. A grant's
+    /// `valid_for` is measured from it.
     #[must_use]
     pub fn attempt_sent(&self) -> Readings {
         self.attempt_sent
     }
 
-    /// Returns the next position in the queue, the next offer to a worker, or the decision; `None` after the decision.
-    /// If the future is dropped, the next call returns what it would have returned.
+    /// Returns the next queue position, the next offer to a worker, or the final response. After the final response, it
+    /// returns `None`. If you drop the future, the next call returns the same response.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if no replica answered in time, [`Error::Refused`] if the queue is full, for example, and
-    /// [`Error::Misuse`] for a wrong request. After [`Error::OutcomeUnknown`] the lease may be held;
-    /// [`AcquireStream::give_up`] ends that. A grant that does not repeat the `share`, `priority` and `due_time` of
-    /// the request, and any grant to a worker, comes from a replica that is too old: it is released, and the error is
-    /// [`Error::Refused`].
+    /// [`Error::NotApplied`] if no replica responds in time, [`Error::Refused`] if the queue is full, for example, and
+    /// [`Error::Misuse`] if the request is invalid. After [`Error::OutcomeUnknown`], you may hold the lease: call
+    /// [`AcquireStream::give_up`] to release it.
+    ///
+    /// A replica is too old if its grant does not echo the request's `share`, `priority` and `due_time`, or if it sends
+    /// a grant to a worker. The SDK releases such a grant, and returns [`Error::Refused`].
     pub async fn next(&mut self) -> Result<Option<AcquireResponse>, Error> {
         loop {
             if let Some((failure, barring)) = &mut self.rejected {
@@ -176,7 +178,7 @@ impl AcquireStream {
             };
             let answer = async {
                 let answer = stream.message().await?.filter(|answer| answer.result.is_some());
-                answer.ok_or_else(|| Status::unknown("the stream ended without a decision"))
+                answer.ok_or_else(|| Status::unknown("the stream ended without a grant or a denial"))
             };
             let answer = if self.fresh {
                 self.retry.answer(self.retry.attempt_timeout(), answer).await
@@ -247,24 +249,25 @@ impl AcquireStream {
         Err(error)
     }
 
-    /// Waits for the decision: granted, denied or ended, but never queued or offered.
+    /// Waits for the final response, which is `granted`, `denied` or `ended`, but never `queued` or `offered`.
     ///
     /// # Errors
-    /// The errors of [`AcquireStream::next`], and [`Error::Misuse`] if the decision was returned before.
+    /// The same errors as [`AcquireStream::next`], and [`Error::Misuse`] if the final response has already been
+    /// returned.
     pub async fn decision(&mut self) -> Result<AcquireResponse, Error> {
         while let Some(answer) = self.next().await? {
             if self.decided {
                 return Ok(answer);
             }
         }
-        Err(Error::misuse("acquire", "it was decided before"))
+        Err(Error::misuse("acquire", "this attempt has already finished"))
     }
 
-    /// Gives up whatever this call got or will get: the place in the queue, the grant, or the grant of an attempt that
-    /// arrives late. Sends nothing if no attempt was ever sent.
+    /// Gives up everything that this call has obtained or may still obtain: its queue position, its grant, or a grant
+    /// to a delayed attempt. Sends nothing if no attempt was ever sent.
     ///
     /// # Errors
-    /// The errors of [`RawClient::release`].
+    /// The same errors as [`RawClient::release`].
     pub async fn give_up(self) -> Result<(), Error> {
         // The stream goes first, so that no grant is on its way to a caller that has left.
         drop(self.stream);

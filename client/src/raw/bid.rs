@@ -38,19 +38,21 @@ impl Bid {
             self.check_worker(call, count)?;
         }
         match (self.limit, self.weight) {
-            _ if self.at_most_once && self.due_time.is_none() => wrong("at_most_once", "is an option of once only"),
-            (Some(_), _) if self.due_time.is_some() => wrong("limit", "is no option of a run, which has one holder"),
+            _ if self.at_most_once && self.due_time.is_none() => wrong("at_most_once", "applies only to once"),
+            (Some(_), _) if self.due_time.is_some() => {
+                wrong("limit", "does not apply to a scheduled run, which has one holder")
+            }
             _ if self.shared && self.due_time.is_some() => {
-                wrong("shared", "is no option of a run, which has one holder")
+                wrong("shared", "does not apply to a scheduled run, which has one holder")
             }
             (Some(0), _) => wrong("limit", "must be at least 1; use shared for any number of holders"),
-            (Some(_), _) if self.shared => wrong("shared", "excludes limit; set only one of them"),
+            (Some(_), _) if self.shared => wrong("shared", "cannot be combined with limit; set only one of them"),
             (_, Some(0)) => wrong("weight", "must be at least 1"),
             (None, Some(_)) => wrong("weight", "needs a limit"),
             (Some(limit), Some(weight)) if weight > limit => {
                 wrong("weight", &format!("is {weight}, and must not be above the limit of {limit}"))
             }
-            _ if reclaim && self.share().is_some() => wrong("reclaim", "excludes limit and shared"),
+            _ if reclaim && self.share().is_some() => wrong("reclaim", "cannot be combined with limit or shared"),
             _ => check_time(call, "preempt_after", self.preempt_after).and(check_time(call, "drain", self.drain)),
         }
     }
@@ -67,7 +69,7 @@ impl Bid {
             ("preempt_after", self.preempt_after.is_some()),
         ];
         match options.into_iter().find(|(_, is_set)| *is_set) {
-            Some((option, _)) => Err(Error::wrong_option(call, option, "is no option of a worker; leave it out")),
+            Some((option, _)) => Err(Error::wrong_option(call, option, "does not apply to a worker; remove it")),
             None => Ok(()),
         }
     }

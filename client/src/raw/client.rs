@@ -22,9 +22,9 @@ use crate::{
 /// them, and a client that moves on to another replica loses them.
 const MAX_LIST_RESTARTS: u32 = 5;
 
-/// The calls of the API with their generated messages ([`v1`]).
+/// The low-level client, which takes and returns the generated protobuf messages ([`v1`]).
 ///
-/// They fail over between replicas, end by the request timeout and return the same [`Error`] as all other calls.
+/// Like all other calls, its calls fail over between replicas, finish within the request timeout, and return [`Error`].
 #[derive(Clone, Debug)]
 pub struct RawClient {
     transport: Arc<Transport>,
@@ -71,25 +71,23 @@ impl RawClient {
         Ok(write)
     }
 
-    /// Returns one lease as it was at some time between the call and its answer, every change included that was
-    /// acknowledged before the call. With `stale` set, returns the lease as the answering replica knows it, which may
-    /// be long outdated.
+    /// Returns one lease. The read is linearizable: it reflects every change that was acknowledged before the call.
+    /// With `stale`, it returns the responding replica's local state instead, which may be very stale.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if there is no such lease; otherwise the errors of every
-    /// read: [`Error::NotApplied`] if nobody answered within the request timeout, [`Error::Misuse`] for a wrong
-    /// request.
+    /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if the lease does not exist. Otherwise, the
+    /// [errors common to all reads](crate#errors).
     pub async fn get(&self, request: v1::GetRequest) -> Result<v1::GetResponse, Error> {
         let call = Call::new("get", &request.namespace, &request.name, Effect::Read);
         self.unary(call, request, async |channel, request| lease_service(channel).get(request).await).await
     }
 
-    /// Returns one page of leases. Every page shows the state at the revision of the first one, which is as recent as
-    /// that of [`RawClient::get`].
+    /// Returns one page of leases. All pages reflect the state at the first page's revision, which is as current as a
+    /// [`RawClient::get`].
     ///
     /// # Errors
-    /// The errors of every read, and [`Error::Refused`] with the reason `PAGE_TOKEN_EXPIRED` if the pages are gone:
-    /// begin the list anew.
+    /// The [errors common to all reads](crate#errors), and [`Error::Refused`] with the reason `PAGE_TOKEN_EXPIRED` if
+    /// the pages are no longer available. In that case, restart the list.
     pub async fn list(&self, request: v1::ListRequest) -> Result<v1::ListResponse, Error> {
         let call = Call::new("list", &request.namespace, "", Effect::Read);
         let subleases_of = request.subleases_of.clone();
@@ -99,11 +97,11 @@ impl RawClient {
         Ok(page)
     }
 
-    /// Returns all pages of a list as one answer, with the revision of the first page: a watch after that revision
-    /// misses nothing. Subleases are ordered by their numbers.
+    /// Returns all pages of a list as one response, with the first page's revision. A watch that starts after that
+    /// revision misses no changes. Permits, read locks and shards are ordered by number.
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub async fn list_all(&self, mut request: v1::ListRequest) -> Result<v1::ListResponse, Error> {
         let mut all = self.list(request.clone()).await?;
         let mut restarts = 0;
@@ -130,12 +128,12 @@ impl RawClient {
         Ok(all)
     }
 
-    /// Ends a hold, or gives up a place in the queue. After `Ok` the token, or the request id, holds nothing and never
-    /// will again, whatever the outcome says about the time before.
+    /// Releases a lease, or leaves its queue. After `Ok`, the token or request id holds nothing and never will again,
+    /// whatever the outcome reports about its earlier state.
     ///
     /// # Errors
-    /// The call is repeated until the request timeout, and then fails with [`Error::NotApplied`] or
-    /// [`Error::OutcomeUnknown`]. A hold that nobody renews runs out by itself.
+    /// The request is retried until the request timeout, and then fails with [`Error::NotApplied`] or
+    /// [`Error::OutcomeUnknown`]. A lease that is not renewed expires anyway.
     pub async fn release(&self, request: v1::ReleaseRequest) -> Result<v1::ReleaseResponse, Error> {
         let call = Call::new("release", &request.namespace, &request.name, Effect::Idempotent);
         self.unary(call, request, async |channel, request| lease_service(channel).release(request).await).await
@@ -150,8 +148,8 @@ impl RawClient {
     /// Creates a lease, or edits its labels, annotations and retention.
     ///
     /// # Errors
-    /// A request with `if_revision` or `must_not_exist` is not sent twice, so a lost response is
-    /// [`Error::OutcomeUnknown`]. For others, see [`strict_writes`](crate::ClientBuilder::strict_writes).
+    /// A request with `if_revision` or `must_not_exist` is never sent twice, so a lost response causes
+    /// [`Error::OutcomeUnknown`]. For other requests, see [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub async fn put(&self, request: v1::PutRequest) -> Result<v1::PutResponse, Error> {
         let effect = if request.if_revision != 0 || request.must_not_exist {
             Effect::Once
@@ -164,69 +162,70 @@ impl RawClient {
         self.unary(call, request, async |channel, request| lease_service(channel).put(request).await).await
     }
 
-    /// Deletes a lease, and returns it as it was. The request is not sent twice: the second one might delete another
-    /// lease, created in between.
+    /// Deletes a lease, and returns its last state. The request is never sent twice, because a retry could delete a
+    /// lease that was recreated in the meantime.
     ///
     /// # Errors
-    /// [`Error::Refused`] if there is no such lease, or if it is held or waited for and `force` is not set.
+    /// [`Error::Refused`] if the lease does not exist, or if it has a holder or waiters and `force` is not set.
     pub async fn delete(&self, request: v1::DeleteRequest) -> Result<v1::DeleteResponse, Error> {
         let call = Call::new("delete", &request.namespace, &request.name, Effect::Once);
         self.unary(call, request, async |channel, request| lease_service(channel).delete(request).await).await
     }
 
-    /// Returns the past and present holds of a lease, the newest first.
+    /// Returns the past and current ownership periods of a lease, newest first.
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub async fn history(&self, request: v1::HistoryRequest) -> Result<v1::HistoryResponse, Error> {
         let call = Call::new("history", &request.namespace, &request.name, Effect::Read);
         self.unary(call, request, async |channel, request| lease_service(channel).history(request).await).await
     }
 
-    /// Ends the requests of a process that has died. Call it only with proof of that, or a lease can have two holders.
-    /// Requires cluster version 11.
+    /// Ends the requests of a process that has died. Call it only with proof that the process has exited: otherwise a
+    /// lease can have two holders. Requires cluster version 11.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed it within the request timeout.
-    /// [`Error::Refused`] if one of the items is invalid or forbidden, or if the cluster is too old.
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirms the request within the request
+    /// timeout. [`Error::Refused`] if an item is invalid or not permitted, or if the cluster version is too old.
     pub async fn abandon(&self, request: v1::AbandonRequest) -> Result<v1::AbandonResponse, Error> {
         let call = Call::new("abandon", "", "", Effect::Idempotent);
         self.unary(call, request, async |channel, request| lease_service(channel).abandon(request).await).await
     }
 
-    /// Adds a holder's report to the history without releasing the lease. Requires replicas of 0.1.6.
+    /// Adds a holder's report to the history without releasing the lease. Requires replicas 0.1.6 or later.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed it within the request timeout.
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirms the request within the request
+    /// timeout.
     pub async fn report(&self, request: v1::ReportRequest) -> Result<v1::ReportResponse, Error> {
         let call = Call::new("report", &request.namespace, &request.name, Effect::Idempotent);
         self.unary(call, request, async |channel, request| lease_service(channel).report(request).await).await
     }
 
-    /// Explains why the holder of a lease changed. Requires replicas of 0.1.6.
+    /// Explains why the holder of a lease changed. Requires replicas 0.1.6 or later.
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub async fn explain(&self, request: v1::ExplainRequest) -> Result<v1::ExplainResponse, Error> {
         let call = Call::new("explain", &request.namespace, &request.name, Effect::Read);
         self.unary(call, request, async |channel, request| lease_service(channel).explain(request).await).await
     }
 
-    /// Returns one page of the ownership periods that ended in a time range. Requires replicas of 0.1.6.
+    /// Returns one page of the ownership periods that ended in a time range. Requires replicas 0.1.6 or later.
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub async fn list_ended(&self, request: v1::ListEndedRequest) -> Result<v1::ListEndedResponse, Error> {
         let call = Call::new("history", &request.namespace, "", Effect::Read);
         self.unary(call, request, async |channel, request| lease_service(channel).list_ended(request).await).await
     }
 
-    /// Renews holds once, on a stream of its own. For repeated renewals use [`RawClient::renew_stream`].
+    /// Renews leases once, on a separate stream. For regular renewals, use [`RawClient::renew_stream`].
     ///
     /// # Errors
-    /// The call is repeated until the request timeout, and then fails with [`Error::NotApplied`] or
-    /// [`Error::OutcomeUnknown`]. A lost lease is no error but a result. For data without a `data_sequence`, see
-    /// [`strict_writes`](crate::ClientBuilder::strict_writes).
+    /// The request is retried until the request timeout, and then fails with [`Error::NotApplied`] or
+    /// [`Error::OutcomeUnknown`]. A lost lease is reported in the response, not as an error. For holder data without a
+    /// `data_sequence`, see [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub async fn renew(&self, items: Vec<RenewItem>) -> Result<RenewResponse, Error> {
         let call = match items.iter().find(|item| item.holder_data.is_some() && item.data_sequence == 0) {
             Some(item) => Call::new("renew", &item.namespace, &item.name, Effect::Overwrite),
@@ -258,44 +257,44 @@ impl RawClient {
                         Err(data_status(*error))
                     }
                     Some(result) => Ok((result, attempts)),
-                    None => Err(Status::unknown("the answer has no result")),
+                    None => Err(Status::unknown("the response has no result")),
                 }
             }
         });
         answer.await
     }
 
-    /// Returns as whom the answering replica has authenticated this client.
+    /// Returns this client's identity, as authenticated by the responding replica.
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub async fn who_am_i(&self, request: v1::WhoAmIRequest) -> Result<v1::WhoAmIResponse, Error> {
         let call = Call::new("whoami", "", "", Effect::Read);
         self.unary(call, request, async |channel, request| access_service(channel).who_am_i(request).await).await
     }
 
-    /// Tells whether this client may do something, which is not done.
+    /// Checks whether this client has permission for an action, without performing it.
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub async fn check_access(&self, request: v1::CheckAccessRequest) -> Result<v1::CheckAccessResponse, Error> {
         let call = Call::new("check access", "", "", Effect::Read);
         self.unary(call, request, async |channel, request| access_service(channel).check_access(request).await).await
     }
 
-    /// Returns the state of the cluster as the answering replica knows it.
+    /// Returns the state of the cluster, as seen by the responding replica.
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub async fn cluster_status(&self, request: v1::StatusRequest) -> Result<v1::StatusResponse, Error> {
         let call = Call::new("cluster status", "", "", Effect::Read);
         self.unary(call, request, async |channel, request| cluster_service(channel).status(request).await).await
     }
 
-    /// Begins a backup of all leases, whose pieces the returned value reads.
+    /// Starts a backup of all leases, and returns the stream of its chunks.
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub async fn backup(&self, request: v1::BackupRequest) -> Result<BackupStream, Error> {
         let call = Call::new("cluster backup", "", "", Effect::Read);
         let mut retry = Retry::new(&self.transport, call, self.transport.request_timeout);
@@ -309,40 +308,41 @@ impl RawClient {
         }
     }
 
-    /// Changes the limits of the cluster.
+    /// Changes the cluster's limits.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the reason `CLUSTER_VERSION_TOO_OLD` unless every member runs and supports this. The
-    /// request is not sent twice: after [`Error::OutcomeUnknown`] look at [`RawClient::cluster_status`].
+    /// [`Error::Refused`] with the reason `CLUSTER_VERSION_TOO_OLD` unless all members are running and support this
+    /// call. The request is never sent twice. After [`Error::OutcomeUnknown`], check [`RawClient::cluster_status`].
     pub async fn set_limits(&self, request: v1::SetLimitsRequest) -> Result<v1::SetLimitsResponse, Error> {
         let call = Call::new("cluster limits", "", "", Effect::Once);
         self.unary(call, request, async |channel, request| cluster_service(channel).set_limits(request).await).await
     }
 
-    /// Changes the log level of all replicas for a while. The answer names those that were not reached.
+    /// Temporarily changes the log level of all replicas. The response lists the replicas that could not be reached.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`]; see [`strict_writes`](crate::ClientBuilder::strict_writes).
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`]. See [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub async fn set_log_level(&self, request: v1::SetLogLevelRequest) -> Result<v1::SetLogLevelResponse, Error> {
         let call = Call::new("cluster log-level", "", "", Effect::Overwrite);
         self.unary(call, request, async |channel, request| cluster_service(channel).set_log_level(request).await).await
     }
 
-    /// Bootstraps a cluster from replicas that wait for it. Changes nothing if the cluster already exists.
+    /// Bootstraps a cluster from replicas that are waiting to be initialised. Changes nothing if the cluster already
+    /// exists.
     ///
     /// # Errors
-    /// [`Error::Refused`] if an initial member is missing or belongs to a cluster. The request is not sent twice, but
-    /// it is safe to repeat after [`Error::OutcomeUnknown`].
+    /// [`Error::Refused`] if an initial member is missing or already belongs to a cluster. The request is never sent
+    /// twice, but you can safely retry it after [`Error::OutcomeUnknown`].
     pub async fn init(&self, request: v1::InitRequest) -> Result<v1::InitResponse, Error> {
         let call = Call::new("cluster init", "", "", Effect::Once);
         self.unary(call, request, async |channel, request| cluster_service(channel).init(request).await).await
     }
 
-    /// Adds an empty replica to the cluster. The answer comes when the replica has caught up, so the client needs a
+    /// Adds an empty replica to the cluster. The call returns once the replica has caught up, so the client needs a
     /// long request timeout.
     ///
     /// # Errors
-    /// The request is not sent twice: after [`Error::OutcomeUnknown`] look at [`RawClient::cluster_status`].
+    /// The request is never sent twice. After [`Error::OutcomeUnknown`], check [`RawClient::cluster_status`].
     pub async fn add_member(&self, request: v1::AddMemberRequest) -> Result<v1::AddMemberResponse, Error> {
         let call = Call::new("cluster add-member", "", "", Effect::Once);
         self.unary(call, request, async |channel, request| cluster_service(channel).add_member(request).await).await
@@ -351,16 +351,16 @@ impl RawClient {
     /// Removes a member from the cluster. Its data directory can never join the cluster again.
     ///
     /// # Errors
-    /// The request is not sent twice: after [`Error::OutcomeUnknown`] look at [`RawClient::cluster_status`].
+    /// The request is never sent twice. After [`Error::OutcomeUnknown`], check [`RawClient::cluster_status`].
     pub async fn remove_member(&self, request: v1::RemoveMemberRequest) -> Result<v1::RemoveMemberResponse, Error> {
         let call = Call::new("cluster remove-member", "", "", Effect::Once);
         self.unary(call, request, async |channel, request| cluster_service(channel).remove_member(request).await).await
     }
 
-    /// Hands raft leadership over to another voter.
+    /// Transfers Raft leadership to another voter.
     ///
     /// # Errors
-    /// The request is not sent twice: after [`Error::OutcomeUnknown`] look at [`RawClient::cluster_status`].
+    /// The request is never sent twice. After [`Error::OutcomeUnknown`], check [`RawClient::cluster_status`].
     pub async fn transfer_leader(
         &self,
         request: v1::TransferLeaderRequest,
@@ -381,7 +381,7 @@ async fn probe(channel: AttemptChannel, read: v1::GetRequest, timeout: Duration)
     failure.filter(|status| !is_rejection(status)).map_or(Ok(()), Err)
 }
 
-/// The pieces of a backup; made by [`RawClient::backup`].
+/// The chunks of a backup, returned by [`RawClient::backup`].
 #[derive(Debug)]
 pub struct BackupStream {
     pieces: Streaming<v1::BackupResponse>,
@@ -389,11 +389,11 @@ pub struct BackupStream {
 }
 
 impl BackupStream {
-    /// Returns the next piece. The one with a summary is the last.
+    /// Returns the next chunk. The last chunk contains a summary.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if the replica has failed, or was silent for a minute. A backup cannot go on at another
-    /// replica: discard the pieces, and begin anew.
+    /// [`Error::NotApplied`] if the replica fails, or is unresponsive for a minute. A backup cannot resume on another
+    /// replica, so discard the chunks and start again.
     pub async fn next(&mut self) -> Result<v1::BackupResponse, Error> {
         let piece = self.retry.answer(Duration::from_secs(60), next_message(&mut self.pieces)).await;
         piece.map_err(|failure| Error::NotApplied(Box::new(failure)))

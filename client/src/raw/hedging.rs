@@ -151,7 +151,7 @@ pub(crate) struct Answered {
 pub(super) type Trouble = Arc<Mutex<Option<Failure>>>;
 
 pub(super) fn too_late(endpoint: String) -> Failure {
-    Failure::new(CALL.into(), endpoint, Code::DeadlineExceeded, "no answer in time".into())
+    Failure::new(CALL.into(), endpoint, Code::DeadlineExceeded, "no response in time".into())
 }
 
 /// One gRPC stream at one replica.
@@ -192,7 +192,7 @@ impl Attempt {
                 }
                 Answers::Open(answers) => {
                     let answer = ready!(Pin::new(&mut **answers).poll_next(context));
-                    let ended = || Err(Status::unknown("the stream ended without an answer"));
+                    let ended = || Err(Status::unknown("the stream ended without a response"));
                     return Poll::Ready(answer.unwrap_or_else(ended));
                 }
             }

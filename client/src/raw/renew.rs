@@ -24,8 +24,8 @@ use crate::{
 };
 
 impl RawClient {
-    /// Opens a stream for many renewals, of which the next need not wait for the answer to the one before. Must be
-    /// called on a tokio runtime. The stream ends when its last handle is dropped and every message is answered.
+    /// Opens a stream for pipelined renewals: you can send a request without waiting for the previous response. Must be
+    /// called on a tokio runtime. The stream ends once its last handle is dropped and every request has a response.
     #[must_use]
     pub fn renew_stream(&self) -> RenewStream {
         let (sender, messages) = mpsc::channel(MAX_IN_FLIGHT);
@@ -36,7 +36,7 @@ impl RawClient {
     }
 }
 
-/// A handle to a stream of renewals. Cheap to clone.
+/// A handle to a stream of renewals. It is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RenewStream {
     transport: Arc<Transport>,
@@ -45,11 +45,11 @@ pub struct RenewStream {
 }
 
 impl RenewStream {
-    /// Sends one message after all earlier ones, and returns the future of its answer. Waits only while too many
-    /// messages are unanswered.
+    /// Sends a request after all earlier ones, and returns a future for its response. It waits only while too many
+    /// requests are outstanding.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if the runtime that carries the stream is shutting down.
+    /// [`Error::NotApplied`] if the runtime that owns the stream is shutting down.
     pub async fn send(&self, items: Vec<RenewItem>) -> Result<Renewal, Error> {
         let Transport { request_timeout, attempt_timeout, .. } = *self.transport;
         self.send_with(items, Urgency::hedged_after(attempt_timeout, request_timeout)).await
@@ -77,11 +77,11 @@ impl RenewStream {
 }
 
 fn runtime_gone() -> Error {
-    let message = "the runtime that carries the stream is gone".into();
+    let message = "the runtime that owns the stream has shut down".into();
     Error::NotApplied(Box::new(Failure::new(CALL.into(), String::new(), Code::Cancelled, message)))
 }
 
-/// The future of the answer to one message.
+/// A future for the response to one renewal request.
 #[derive(Debug)]
 pub struct Renewal {
     sent: Readings,
@@ -89,7 +89,7 @@ pub struct Renewal {
 }
 
 impl Renewal {
-    /// Returns the time before the message was sent. The renewed durations count from it.
+    /// Returns the clock reading from just before the request was sent. The renewed durations are measured from it.
     #[must_use]
     pub fn sent(&self) -> Readings {
         self.sent

@@ -28,11 +28,11 @@ fn knowledge(status: &StatusResponse) -> (bool, bool, bool) {
 }
 
 impl RawClient {
-    /// Returns the status as [`cluster_status`](Self::cluster_status) does. If that replica has no contact with a
-    /// quorum, it asks all other endpoints for one attempt timeout, and returns the best informed response.
+    /// Returns the status, like [`cluster_status`](Self::cluster_status). If the responding replica has no contact with
+    /// a quorum, it queries all other endpoints for up to one attempt timeout, and returns the most complete response.
     ///
     /// # Errors
-    /// The errors of every read.
+    /// The [errors common to all reads](crate#errors).
     pub async fn best_cluster_status(&self, request: StatusRequest) -> Result<StatusResponse, Error> {
         let mut best = self.cluster_status(request).await?;
         if has_quorum(&best) {

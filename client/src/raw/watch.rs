@@ -27,7 +27,7 @@ const REPORT_DELAY: Duration = Duration::from_secs(5);
 /// The pause after a replica has said that it is stale.
 const STALE_DELAY: Duration = Duration::from_millis(200);
 
-/// A watch with its generated messages. It reconnects by itself.
+/// A watch that returns the generated protobuf messages. It reconnects automatically.
 #[derive(Debug)]
 pub struct WatchStream {
     transport: Arc<Transport>,
@@ -50,11 +50,12 @@ pub struct WatchStream {
 }
 
 impl RawClient {
-    /// Watches leases. Without `after_revision` and `send_initial` the watch begins with the first change after this
+    /// Watches leases. Without `after_revision` or `send_initial`, the watch starts with the first change after this
     /// call returns.
     ///
     /// # Errors
-    /// The errors of every read. If `after_revision` is not remembered any more, [`WatchStream::next`] says so.
+    /// The [errors common to all reads](crate#errors). If `after_revision` has been compacted, [`WatchStream::next`]
+    /// returns the error.
     pub async fn watch(&self, request: WatchRequest) -> Result<WatchStream, Error> {
         let mut watch = WatchStream::new(self, request);
         if watch.seen == 0 && !watch.request.send_initial {
@@ -91,24 +92,26 @@ impl WatchStream {
         }
     }
 
-    /// Makes [`next`](Self::next) fail with [`Error::NotApplied`] within 15 s after the watch has lost contact with a
-    /// quorum, and return a response as soon as it has contact again. By default any replica that responds will do.
+    /// Makes [`next`](Self::next) fail with [`Error::NotApplied`] within 15 s after the watch loses contact with a
+    /// quorum, and return a response as soon as contact is restored. By default, the watch uses any replica that
+    /// responds.
     pub fn require_quorum(&mut self, require: bool) {
         self.requires_quorum = require;
     }
 
-    /// Returns the revision up to which everything was returned.
+    /// Returns the revision up to which all events have been returned.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.seen
     }
 
-    /// Returns the next events, or a bookmark. If the future is dropped, nothing is lost.
+    /// Returns the next events, or a bookmark, which is a revision from which the watch can resume. This method is
+    /// cancel safe: dropping the future loses nothing.
     ///
     /// # Errors
-    /// [`Error::Relist`] if changes were missed and are not remembered. After [`Error::NotApplied`] (no replica
-    /// answered within the request timeout) the next call goes on from the same revision. A watch with one endpoint
-    /// waits without a limit after its replica has reported a lost quorum.
+    /// [`Error::Relist`] if the watch missed changes that have been compacted. [`Error::NotApplied`] if no replica
+    /// responds within the request timeout. The next call then resumes from the same revision. A watch with only one
+    /// endpoint waits indefinitely once its replica has reported that it lost the quorum.
     pub async fn next(&mut self) -> Result<WatchResponse, Error> {
         loop {
             if let Some(answer) = self.ready.pop_front() {

@@ -103,7 +103,7 @@ impl HealthCheck {
             let outcome = self.check_once(&mut late).await;
             match &outcome {
                 Err(error) if failures == 0 => {
-                    tracing::warn!(target: "tenure_client::election", election, error, "the health check fails");
+                    tracing::warn!(target: "tenure_client::election", election, error, "the health check failed");
                 }
                 Ok(()) if failures > 0 => {
                     tracing::info!(target: "tenure_client::election", election, "the health check passes again");

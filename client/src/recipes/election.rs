@@ -37,9 +37,9 @@ const RETRY_FACTOR: f64 = 1.2;
 pub(super) const CREDENTIAL_WAIT: Duration = Duration::from_secs(120);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The settings of a candidate; made by [`Client::election`]. The defaults are those of client-go.
+/// The settings of a candidate, created by [`Client::election`]. The defaults match client-go.
 #[derive(Clone, Debug)]
-#[must_use = "nothing happens before `campaign` or `build`"]
+#[must_use = "nothing happens until you call `campaign` or `build`"]
 pub struct ElectionBuilder {
     client: Client,
     namespace: String,
@@ -59,11 +59,11 @@ pub struct ElectionBuilder {
 }
 
 impl Client {
-    /// Prepares a candidate in the election of this name. The election is the lease of the same name, and its holder is
-    /// the elected leader. A campaign that creates the lease gives it the label `tenure.dev/kind=election`.
+    /// Returns a builder for a candidate in the election with this name. An election is a lease with the same name,
+    /// whose holder is the leader. If a campaign creates the lease, it adds the label `tenure.dev/kind=election`.
     ///
-    /// End with [`campaign`](ElectionBuilder::campaign) to wait until this process leads, or with
-    /// [`build`](ElectionBuilder::build) to campaign again and again, to run callbacks or to watch who leads.
+    /// Finish with [`campaign`](ElectionBuilder::campaign) to wait until this process is the leader. Or finish with
+    /// [`build`](ElectionBuilder::build) to campaign repeatedly, run callbacks or observe the election.
     pub fn election(&self, name: impl Into<String>) -> ElectionBuilder {
         ElectionBuilder {
             client: self.clone(),
@@ -89,51 +89,53 @@ impl ElectionBuilder {
     setters! {
         /// Sets the namespace. Default: `default`.
         namespace(namespace: impl Into<String>) => namespace = namespace.into();
-        /// Sets the name of this candidate, 1 to 256 bytes. No two processes may have the same. Default:
+        /// Sets the candidate's name, which must be 1 to 256 bytes long and unique to this process. Default:
         /// [`Client::unique_holder`].
         holder(holder: impl Into<String>) => holder = Some(holder.into());
-        /// Sets how long the others wait when the elected leader dies. If it is set alone, renew deadline and retry
-        /// period follow in proportion. Default: 15 s.
+        /// Sets the lease duration, which is how long the other candidates wait if the leader dies. Unless you also set
+        /// them, the renew deadline and the retry period scale with it. Default: 15 s.
         duration(duration: Duration) => duration = duration;
-        /// Sets the data that the elected leader publishes, such as its address; at most 4 KiB. Others see it in
-        /// [`Leader::data`]. Default: none.
+        /// Sets up to 4 KiB of data that this candidate publishes as the leader, such as its address. Observers see it
+        /// in [`Leader::data`]. Default: none.
         data(data: impl Into<Vec<u8>>) => data = data.into();
-        /// Sets how long to lead without a successful renewal. From then until the end of the duration, the work has
-        /// time to stop. Default: two thirds of the duration (10 s).
+        /// Sets how long the leader keeps working without a successful renewal. The rest of the duration is the time
+        /// that its work has to stop. Default: two thirds of the duration (10 s).
         renew_deadline(deadline: Duration) => renew_deadline = Some(deadline);
-        /// Sets the longest time between renewals, and the pause after the cluster refused a campaign. Default: 2/15 of
-        /// the duration (2 s).
+        /// Sets the maximum interval between renewals, and the delay after the cluster rejects a campaign. Default:
+        /// 2/15 of the duration (2 s).
         retry_period(period: Duration) => retry_period = Some(period);
-        /// Sets the rank among the candidates that wait; the highest is elected first. Default: 0.
+        /// Sets the priority among waiting candidates. The highest priority is elected first. Default: 0.
         priority(priority: i64) => bid.priority = priority;
-        /// Asks the elected leader to yield once this candidate has waited so long, if it is the first in the queue and
-        /// the elected leader has a lower priority and has named a [`drain`](Self::drain) time. Default: never.
+        /// Asks the leader to yield once this candidate has waited this long. The candidate must be first in the queue,
+        /// and the leader must have a lower priority and a [`drain`](Self::drain) time. Default: never.
         preempt_after(wait: Duration) => bid.preempt_after = Some(wait);
-        /// Agrees to yield to a candidate of higher priority, and names the time that this one needs to step down.
-        /// Default: only [`Client::request_yield`] makes it yield.
+        /// Agrees to yield to a candidate with a higher priority, and sets how long this candidate needs to step down.
+        /// Default: it yields only on [`Client::request_yield`].
         drain(time: Duration) => bid.drain = Some(time);
-        /// Sets whether the lease is released when the work has panicked or had to be aborted. Threads and tasks that
-        /// the work has started may still run then, beside the next leader. With `false`, the lease is left to expire,
-        /// which gives them time to stop, and a revocation gives the work that time before its abort. Default: yes for
-        /// [`LeaderElection::run`], no for [`LeaderElection::run_until`].
+        /// Sets whether the lease is released after the work panics or is aborted. Threads and tasks that the work
+        /// started may then overlap with the next leader. If `false`, the lease is left to expire, which gives them
+        /// time to stop. After a revocation, the work also gets that time before it is aborted. Default: `true` for
+        /// [`LeaderElection::run`], and `false` for [`LeaderElection::run_until`].
         release_on_panic(release: bool) => release_on_panic = Some(release);
         /// Sets the time from the end of one [health check](Self::health_check) to the start of the next. Default: 1 s.
         health_check_interval(interval: Duration) => check_interval = interval;
-        /// Sets the time after which a health check has failed. Default: a third of the duration, and at least 1 s.
+        /// Sets the timeout after which a health check counts as failed. Default: a third of the duration, and at least
+        /// 1 s.
         health_check_timeout(timeout: Duration) => check_timeout = Some(timeout);
         /// Sets the number of consecutive failed health checks after which a leader steps down. A standby leaves the
         /// queue after one. Default: 1.
         health_check_failures(failures: u32) => check_failures = failures;
-        /// Sets whether `tenure guard` ends the lease as soon as this process has died, if `TENURE_GUARD` is set. Set
-        /// it to false if the lease protects something that outlives this process, such as a child process or an
-        /// address. Default: yes.
+        /// Sets whether `tenure guard` ends the lease as soon as this process dies, provided that `TENURE_GUARD` is
+        /// set. Disable this if the lease protects something that outlives the process, such as a child process or an
+        /// address. Default: `true`.
         guarded(guarded: bool) => guarded = guarded;
     }
 
     /// Lets this candidate lead only while `check` returns `Ok`. An unhealthy leader cancels its work and resigns, and
-    /// an unhealthy standby does not campaign. A check that panics or times out has failed. Default: no check.
+    /// an unhealthy standby does not campaign. A check that panics or times out counts as failed. Default: no check.
     ///
-    /// It needs [`LeaderElection::run_until`] or [`LeaderElection::run`], because `campaign` cannot stop your work.
+    /// This requires [`LeaderElection::run_until`] or [`LeaderElection::run`], because `campaign` cannot stop your
+    /// work.
     pub fn health_check<Check>(mut self, check: impl Fn() -> Check + Send + Sync + 'static) -> Self
     where
         Check: Future<Output = Result<(), Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
@@ -142,19 +144,23 @@ impl ElectionBuilder {
         self
     }
 
-    /// Waits until this process leads. Dropping the future withdraws the candidate.
+    /// Waits until this process is the leader. Dropping the future withdraws the candidate.
     ///
     /// # Errors
-    /// The errors of [`ElectionBuilder::build`] and [`LeaderElection::campaign`].
+    /// The same errors as [`ElectionBuilder::build`] and [`LeaderElection::campaign`].
     pub async fn campaign(self) -> Result<Leadership, Error> {
         self.build()?.campaign().await
     }
 
-    /// Checks the settings, and makes the candidate. Sends nothing.
+    /// Validates the settings and creates the candidate. It sends no requests.
     ///
     /// # Errors
-    /// [`Error::Misuse`] unless duration > renew deadline > 1.2 × retry period > 0, neither the name nor the holder is
-    /// empty, neither `drain` nor `preempt_after` is above 24 h, and no setting of the health check is zero.
+    /// [`Error::Misuse`] unless all of these conditions are met:
+    ///
+    /// - duration > renew deadline > 1.2 × retry period > 0.
+    /// - The name and the holder are not empty.
+    /// - `drain` and `preempt_after` are at most 24 h.
+    /// - No health check setting is zero.
     pub fn build(self) -> Result<LeaderElection, Error> {
         let renew_deadline = self.renew_deadline.unwrap_or(self.duration * 2 / 3);
         let retry_period = self.retry_period.unwrap_or(self.duration * 2 / 15);
@@ -169,7 +175,8 @@ impl ElectionBuilder {
         }
         if retry_period.is_zero() || renew_deadline <= retry_period.mul_f64(RETRY_FACTOR) {
             return misuse(format!(
-                "renew_deadline ({renew_deadline:?}) must be greater than 1.2 × retry_period ({retry_period:?}), and that than zero"
+                "renew_deadline ({renew_deadline:?}) must be greater than 1.2 × retry_period ({retry_period:?}), \
+                 and retry_period must be greater than zero"
             ));
         }
         self.bid.check("election", false)?;
@@ -203,8 +210,8 @@ impl ElectionBuilder {
     }
 }
 
-/// A candidate in an election; made by [`ElectionBuilder::build`]. Clones are the same candidate, so campaign with one
-/// of them only.
+/// A candidate in an election, created by [`ElectionBuilder::build`]. Clones represent the same candidate, so campaign
+/// with only one of them.
 #[derive(Clone, Debug)]
 pub struct LeaderElection {
     pub(super) client: Client,
@@ -229,18 +236,18 @@ impl LeaderElection {
         &self.holder
     }
 
-    /// Waits in the queue of the cluster until this process leads. The candidate does not poll: it is granted the lease
-    /// in the same change that ends the hold before. When its replica dies, the candidate keeps its place and goes on
-    /// through another one. While no replica answers at all, it logs warnings and goes on trying.
+    /// Waits in the cluster's queue until this process is the leader. The candidate does not poll: the change that ends
+    /// the previous leadership also grants it the lease. If its replica fails, the candidate keeps its queue position
+    /// and continues on another replica. While no replica responds, it logs warnings and keeps retrying.
     ///
     /// Dropping the future withdraws the candidate.
     ///
     /// # Errors
-    /// [`Error::Misuse`], and [`Error::Refused`] for a reason that waiting does not cure, such as a full namespace.
-    /// Credentials that the cluster has accepted before are retried for two minutes, in case their replacement is late.
+    /// [`Error::Misuse`], and [`Error::Refused`] for a permanent problem such as a full namespace. If the cluster
+    /// rejects credentials that it accepted earlier, the SDK retries for two minutes in case their replacement is late.
     pub async fn campaign(&self) -> Result<Leadership, Error> {
         if self.health_check.is_some() {
-            return Err(Error::misuse("election", "campaign cannot follow a health check: call run_until instead"));
+            return Err(Error::misuse("election", "campaign does not support a health check: call run_until instead"));
         }
         self.wait_until_elected(CREDENTIAL_WAIT).await
     }
@@ -274,7 +281,12 @@ impl LeaderElection {
                     return Err(error);
                 }
                 Err(error) => {
-                    tracing::warn!(target: "tenure_client::election", election = self.name, %error, "cannot campaign; trying again");
+                    tracing::warn!(
+                        target: "tenure_client::election",
+                        election = self.name,
+                        %error,
+                        "cannot campaign; retrying"
+                    );
                     tokio::time::sleep(self.client.transport().random.jitter(self.retry_period)).await;
                 }
             }
@@ -295,10 +307,11 @@ impl LeaderElection {
             .guarded(self.guarded)
     }
 
-    /// Watches who leads: first the present state, then every change.
+    /// Observes the election. The watch returns the current state, and then every change.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if no replica answered within the request timeout, [`Error::Misuse`] for a wrong name.
+    /// [`Error::NotApplied`] if no replica responds within the request timeout, and [`Error::Misuse`] if the name is
+    /// invalid.
     pub async fn observe(&self) -> Result<LeaderWatch, Error> {
         LeaderWatch::open(self.client.raw_calls().clone(), self.namespace.clone(), self.name.clone()).await
     }
@@ -307,7 +320,7 @@ impl LeaderElection {
     /// returned until its lease expires.
     ///
     /// # Errors
-    /// The errors of [`Client::get`], for example if the credentials are wrong or no replica responds.
+    /// The same errors as [`Client::get`], for example if the credentials are wrong or no replica responds.
     pub async fn leader(&self) -> Result<Option<Leader>, Error> {
         match self.client.get(&self.name).namespace(&self.namespace).await {
             Ok(LeaseInfo { state: LeaseState::Held, holder, data, token, .. }) => {
@@ -318,25 +331,27 @@ impl LeaderElection {
         }
     }
 
-    /// Tells whether this candidate leads. It reads the clock, and sends nothing.
+    /// Returns whether this candidate is the leader. It reads the clock and sends no request, so it has the same limits
+    /// as [`Leadership::is_leader`].
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.tracker.status(false).state == ElectionState::Leading
     }
 
-    /// Returns the state of this candidate, for metrics and status pages. It reads the clock, and sends nothing.
+    /// Returns the state of this candidate, for metrics and status pages. It reads the clock and sends no request.
     #[must_use]
     pub fn status(&self) -> ElectionStatus {
         self.tracker.status(self.guarded && self.client.transport().guard.is_some_and(Registry::is_guarded))
     }
 
-    /// Checks for work that outlives its lease, for a liveness probe. A standby is healthy, and so is a candidate that
-    /// cannot reach the cluster, because a restart would not help it. The check reads the clock, and sends nothing.
+    /// Checks for work that has outlived its lease, for use in a liveness probe. A standby is healthy, and so is a
+    /// candidate that cannot reach the cluster, because a restart would not help. The check reads the clock and sends
+    /// no request.
     ///
     /// # Errors
     /// [`StuckLeader`] if work is still running more than `tolerance` after its lease expired, or after
-    /// [`RunError::StillRunning`](crate::RunError::StillRunning). After [`campaign`](Self::campaign), the work counts as
-    /// running until the [`Leadership`] is resigned or dropped.
+    /// [`RunError::StillRunning`](crate::RunError::StillRunning). If you use [`campaign`](Self::campaign), the work
+    /// counts as running until you resign or drop the [`Leadership`].
     pub fn check_health(&self, tolerance: Duration) -> Result<(), StuckLeader> {
         self.tracker.check_health(tolerance)
     }

@@ -27,17 +27,22 @@ const STEP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 impl LeaderElection {
     /// Campaigns and leads until `shutdown` completes. It spawns `work` for each [`Term`], and campaigns again after a
     /// loss, a yield or a failed [health check](crate::ElectionBuilder::health_check). The work must return when its
-    /// term is [cancelled](Term::cancelled), and is otherwise aborted as in [`run`](Self::run). The next campaign also
-    /// waits for its [blocking steps](Term::spawn_blocking). Credentials that the cluster has accepted before and
-    /// rejects now are retried until they are replaced.
+    /// term is [cancelled](Term::cancelled). Otherwise, it is aborted as in [`run`](Self::run). The next campaign also
+    /// waits for the work's [blocking steps](Term::spawn_blocking). If the cluster rejects credentials that it accepted
+    /// earlier, the SDK retries until they are replaced.
     ///
-    /// It returns `Ok` after a shutdown, and if the work returns `Ok` without being cancelled. Either way the lease is
-    /// released once the work has returned. After a panic or an abort it is left to expire instead, unless
-    /// [`release_on_panic`](crate::ElectionBuilder::release_on_panic) is set.
+    /// If renewals fail, the term is cancelled before the lease expires. After a revocation, forced deletion or
+    /// reclaim, another candidate may already be the leader by the time the term is cancelled. Only the
+    /// [fencing token](Term::token) protects your resources then.
+    ///
+    /// The call returns `Ok` after a shutdown, or if the work returns `Ok` without being cancelled. In both cases, the
+    /// lease is released once the work has returned. After a panic or an abort, the lease is left to expire, unless you
+    /// set [`release_on_panic`](crate::ElectionBuilder::release_on_panic).
     ///
     /// # Errors
-    /// [`RunError::Work`] if the work fails while this process leads; the lease is then released as failed. A failure
-    /// after a loss or a request to yield is only logged. Otherwise the errors of [`run`](Self::run).
+    /// [`RunError::Work`] if the work fails while this process is the leader. The lease is then released with a failure
+    /// result. A failure after a loss or a yield request is only logged. Otherwise, the same errors as
+    /// [`run`](Self::run).
     pub async fn run_until<Work>(
         &self,
         shutdown: impl IntoFuture<Output = ()>,
@@ -70,42 +75,48 @@ impl LeaderElection {
         tokio::time::timeout(MAX_ABORT_TIME, end_of(&last_work)).await.map_err(|_| RunError::StillRunning)
     }
 
-    /// Campaigns, and leads once, with callbacks as in client-go's `LeaderElector.Run`:
+    /// Campaigns and leads for one term, with callbacks like those of client-go's `LeaderElector.Run`:
     ///
-    /// - `on_started(stop, token)` is spawned when this process is elected. It must end when `stop` fires: when the
-    ///   leadership is lost, when it is asked to yield, and when `cancel` completes. A loss fires it before anybody
-    ///   else may lead, except after a revocation, a forced deletion or a reclaim. When the work ends, the leadership is
-    ///   resigned, so that no process leads without working.
-    /// - `on_stopped()` is called after that, once, and only if this candidate led. It is also called before
+    /// - `on_started(stop, token)` is spawned when this process is elected. It must return when `stop` fires, which
+    ///   happens on a loss, on a yield request, and when `cancel` completes. When the work returns, the SDK resigns, so
+    ///   that no process leads without working.
+    /// - `on_stopped()` is called once after that, and only if this candidate was the leader. It is also called before
     ///   [`RunError::StillRunning`] is returned.
-    /// - `on_new_leader(leader)` is called for each new elected leader. If that is this candidate, the call may come
-    ///   before `on_started`.
+    /// - `on_new_leader(leader)` is called for each new leader. If that is this candidate, the call may come before
+    ///   `on_started`.
     ///
-    /// `cancel` is any future that completes when the candidate is to stop. The lease is renewed while `on_started`
-    /// winds down, and released as soon as it has ended. Work that has not ended within the renew deadline after `stop`
-    /// fired, or by the deadline of a lost lease, is aborted at its next await. If it never reaches one, the lease is
-    /// left to run out, and the error is [`RunError::StillRunning`]. On a current-thread runtime such work stops this
-    /// future too; the lease runs out all the same, and [`Cancellation::is_cancelled`] reads the clock.
+    /// If renewals fail, `stop` fires before the lease expires. After a revocation, forced deletion or reclaim, another
+    /// candidate may already be the leader by the time it fires. Only the fencing token protects your resources then,
+    /// so send `token` with every write.
     ///
-    /// A lease that was lost for want of renewals is released in the background once the work has ended, so that the
-    /// next campaign does not wait behind it.
+    /// `cancel` is any future that completes when the candidate should stop. The lease is renewed while `on_started`
+    /// shuts down, and released as soon as it returns. If the work has not returned within the renew deadline after
+    /// `stop` fired, or by the deadline of a lost lease, it is aborted at its next await point. If it never reaches
+    /// one, the lease is left to expire, and the call fails with [`RunError::StillRunning`]. On a current-thread
+    /// runtime, such work also blocks this future. The lease still expires, and [`Cancellation::is_cancelled`] stays
+    /// correct because it reads the clock.
     ///
-    /// After a request to yield, the work has the whole drain time to end, and the outcome is [`RunOutcome::Lost`] with
-    /// [`LostReason::Yielded`](crate::LostReason::Yielded). So a program that runs again after a loss also queues again
-    /// after a yield.
+    /// If the lease was lost because renewals failed, it is released in the background once the work has returned, so
+    /// that the next campaign does not have to wait for it.
     ///
-    /// If `cancel` has completed, the outcome is [`RunOutcome::Cancelled`] even after a loss, so a loop around this call
-    /// always ends. [`run_until`](Self::run_until) is such a loop.
+    /// After a yield request, the work has the whole drain time to return. The outcome is [`RunOutcome::Lost`] with
+    /// [`LostReason::Yielded`](crate::LostReason::Yielded), so an application that campaigns again after a loss also
+    /// does so after a yield.
     ///
-    /// **By default a panic releases the lease at once**, although threads and tasks that the work has started may still
-    /// run. Set [`release_on_panic`](crate::ElectionBuilder::release_on_panic) to `false` if there are any.
+    /// If `cancel` has completed, the outcome is [`RunOutcome::Cancelled`] even after a loss, so a loop around this
+    /// call always terminates. [`run_until`](Self::run_until) is such a loop.
     ///
-    /// A panic is the failure of the hold. Work that returns while it leads ends such failures with a success.
+    /// **By default, a panic releases the lease immediately**, although threads and tasks that the work started may
+    /// still be running. If your work starts any, set [`release_on_panic`](crate::ElectionBuilder::release_on_panic) to
+    /// `false`.
     ///
-    /// Dropping the future tells the work to stop, and aborts it.
+    /// A panic is recorded as a failure result. After such failures, work that returns while it still leads records a
+    /// success, which resets the failure count.
+    ///
+    /// Dropping the future cancels and aborts the work.
     ///
     /// # Errors
-    /// [`RunError::Panicked`] if a callback panicked; [`RunError::StillRunning`] if the work could not be stopped;
+    /// [`RunError::Panicked`] if a callback panics, [`RunError::StillRunning`] if the work cannot be stopped, and
     /// [`RunError::Campaign`] with the errors of [`LeaderElection::campaign`].
     pub async fn run<Work>(
         &self,
@@ -206,7 +217,7 @@ impl NewLeaders<'_> {
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::debug!(target: "tenure_client::election", %error, "cannot watch the election; trying again");
+                    tracing::debug!(target: "tenure_client::election", %error, "cannot watch the election; retrying");
                     tokio::time::sleep(self.election.retry_period).await;
                 }
             }

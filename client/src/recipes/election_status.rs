@@ -15,49 +15,50 @@ use crate::{
     held::hold::{Callback, Hold},
 };
 
-/// Tells what a candidate is doing.
+/// What a candidate is currently doing.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionState {
-    /// It neither campaigns nor leads.
+    /// The candidate is neither campaigning nor leading.
     Idle,
-    /// It waits in the queue, or is trying to reach the cluster.
+    /// The candidate is waiting in the queue, or trying to reach the cluster.
     Campaigning,
-    /// It holds the lease.
+    /// The candidate holds the lease.
     Leading,
-    /// It has lost the lease, and its work has not ended yet.
+    /// The candidate has lost the lease, and its work has not returned yet.
     Stopping,
-    /// It does not campaign, because its [health check](crate::ElectionBuilder::health_check) has not passed.
+    /// The candidate is not campaigning, because its [health check](crate::ElectionBuilder::health_check) has not
+    /// passed.
     Unhealthy,
 }
 
-/// A snapshot of a candidate; returned by [`LeaderElection::status`](crate::LeaderElection::status).
+/// A snapshot of a candidate, returned by [`LeaderElection::status`](crate::LeaderElection::status).
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub struct ElectionStatus {
     /// The current state of the candidate.
     pub state: ElectionState,
-    /// The fencing token, while it leads.
+    /// The fencing token, while the candidate is the leader.
     pub token: Option<u64>,
-    /// How much longer it leads if no renewal succeeds; zero unless it leads.
+    /// How much longer the candidate leads if no renewal succeeds. It is zero unless the candidate is the leader.
     pub remaining: Duration,
-    /// The number of times that it was elected.
+    /// The number of times that the candidate has been elected.
     pub terms: u64,
-    /// Why its last attempt to campaign failed. It is cleared when the candidate is queued or elected.
+    /// Why the last campaign attempt failed. It is cleared when the candidate is queued or elected.
     pub last_error: Option<Error>,
-    /// True if this candidate is [guarded](crate::ElectionBuilder::guarded) and `tenure guard` has accepted this
-    /// process, so that a successor takes over as soon as it dies. The SDK connects to the guard at its first request.
+    /// Whether this candidate is [guarded](crate::ElectionBuilder::guarded) and `tenure guard` has accepted this
+    /// process, so that a successor takes over as soon as it dies. The SDK connects to the guard on its first request.
     pub guarded: bool,
 }
 
-/// The failure of [`LeaderElection::check_health`](crate::LeaderElection::check_health).
+/// The error from [`LeaderElection::check_health`](crate::LeaderElection::check_health).
 #[non_exhaustive]
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the lease with token {token} ended {overdue:.1?} ago, but its work is still running; restart this process")]
 pub struct StuckLeader {
     /// The token of the lease.
     pub token: u64,
-    /// The time since its deadline.
+    /// The time since the lease's deadline.
     pub overdue: Duration,
 }
 

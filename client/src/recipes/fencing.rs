@@ -11,34 +11,33 @@ use std::{
 
 use rustix::fs::{FlockOperation, flock};
 
-/// The reason why a fenced write was not done.
+/// The reason why a fenced write failed.
 #[non_exhaustive]
 #[derive(Debug, thiserror::Error)]
 pub enum FencedError {
-    /// A holder with a larger token has written before. The lease behind this token is over, whatever its holder
-    /// believes.
-    #[error("token {token} is of the past: token {seen} was here before")]
+    /// A holder with a larger token has already written. This token's holder no longer owns the lease, even if it has
+    /// not noticed yet.
+    #[error("token {token} is stale: the file has already seen token {seen}")]
     Stale {
         /// The token of this write.
         token: u64,
-        /// The largest token so far.
+        /// The largest token seen so far.
         seen: u64,
     },
-    /// The file `PATH.token` does not hold a number. Nothing is written, because nothing can be compared.
-    #[error("{0} does not hold a token")]
+    /// The file `PATH.token` does not contain a number. Nothing is written, because the token cannot be checked.
+    #[error("{0} does not contain a token")]
     Unreadable(PathBuf),
-    /// The file system failed. Whether the new content is in place is not known, but smaller tokens are refused all the
-    /// same.
+    /// A file system operation failed. The new content may or may not have been written, but smaller tokens are still
+    /// rejected.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// A file that holders of one lease replace as a whole. It is on one machine, or on a file system with a working
-/// `flock`.
+/// Replaces a whole file on behalf of a lease's holders, and rejects writes with a stale fencing token. All writers
+/// must be on one machine, or use a file system that supports `flock`.
 ///
-/// The largest token is kept in `PATH.token`, on disk before the content is. Every write must go through this type.
-/// Writers lock the file one after the other: a writer that is paused in the middle of a write keeps the others
-/// waiting.
+/// The largest token is stored in `PATH.token`, and reaches the disk before the content does. Every write must go
+/// through this type. Writers take an exclusive lock, so a writer that is paused during a write blocks the others.
 #[derive(Debug)]
 pub struct FencedWriter {
     path: PathBuf,
@@ -46,7 +45,7 @@ pub struct FencedWriter {
 }
 
 impl FencedWriter {
-    /// Names the file. Touches nothing yet.
+    /// Creates a writer for this path. It does not access the file yet.
     #[must_use]
     pub fn new(path: impl Into<PathBuf>) -> Self {
         let path = path.into();
@@ -54,11 +53,11 @@ impl FencedWriter {
         Self { path, token_path }
     }
 
-    /// Replaces the content, unless a larger token was seen before. A reader sees the old content or the new, and never
-    /// a part. The new content is on disk when the call returns. Blocks the thread.
+    /// Replaces the content, unless a larger token has been seen. Readers see either the old or the new content, never
+    /// a partial write. The new content is on disk when the call returns. This call blocks the thread.
     ///
     /// # Errors
-    /// [`FencedError::Stale`] if somebody else holds the lease, or has held it since: stop the work.
+    /// [`FencedError::Stale`] if a later holder has already written to the file. Stop your work in that case.
     pub fn write(&self, token: u64, content: &[u8]) -> Result<(), FencedError> {
         // The lock lasts until the end, so that no other writer comes between the comparison and the write.
         let _locked = self.admit(token)?;
@@ -71,7 +70,7 @@ impl FencedWriter {
         Ok(())
     }
 
-    /// Returns the largest token so far; 0 if there was none.
+    /// Returns the largest token seen so far, or 0 if there is none.
     ///
     /// # Errors
     /// [`FencedError::Io`] or [`FencedError::Unreadable`] if `PATH.token` cannot be read.

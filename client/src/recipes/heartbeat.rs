@@ -29,9 +29,9 @@ const JITTER: f64 = 0.04;
 /// The longest pause after an error, before the next attempt.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The settings of a [`Heartbeat`]; made by [`Client::heartbeat`]. The defaults are those of the kubelet.
+/// The settings of a [`Heartbeat`], created by [`Client::heartbeat`]. The defaults match the kubelet.
 #[derive(Clone, Debug)]
-#[must_use = "a heartbeat begins with `start`"]
+#[must_use = "no heartbeat is sent until you call `start`"]
 pub struct HeartbeatBuilder {
     lease: LeaseBuilder,
     duration: Duration,
@@ -39,10 +39,10 @@ pub struct HeartbeatBuilder {
 }
 
 impl Client {
-    /// Prepares the heartbeat of a node, by which others see that it is alive. An empty name means the name of this
-    /// host in lower case.
+    /// Returns a builder for a node's heartbeat, which shows other clients that the node is alive. An empty name means
+    /// this machine's host name in lower case.
     ///
-    /// End with [`start`](HeartbeatBuilder::start).
+    /// Finish with [`start`](HeartbeatBuilder::start).
     pub fn heartbeat(&self, node: impl Into<String>) -> HeartbeatBuilder {
         let node =
             Some(node.into()).filter(|node| !node.is_empty()).unwrap_or_else(|| host_name().to_ascii_lowercase());
@@ -59,8 +59,7 @@ impl HeartbeatBuilder {
         self
     }
 
-    /// Sets the name of the holder. Default: the name of the node, so that a restarted process gets its lease back at
-    /// once.
+    /// Sets the holder name. Default: the node's name, so that a restarted process reclaims its lease immediately.
     pub fn holder(mut self, holder: impl Into<String>) -> Self {
         self.lease = self.lease.holder(holder);
         self
@@ -72,42 +71,42 @@ impl HeartbeatBuilder {
         self
     }
 
-    /// Sets the data that others see, such as an address; at most 4 KiB. Default: none.
+    /// Sets up to 4 KiB of data for other clients to read, such as an address. Default: none.
     pub fn data(mut self, data: impl Into<Vec<u8>>) -> Self {
         self.lease = self.lease.data(data);
         self
     }
 
-    /// Adds a label, by which [`NodesBuilder::selector`](crate::NodesBuilder::selector) chooses nodes. It counts only
-    /// if the first heartbeat creates the lease.
+    /// Adds a label that [`NodesBuilder::selector`](crate::NodesBuilder::selector) can match. It applies only if the
+    /// first heartbeat creates the lease.
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.lease = self.lease.label(key, value);
         self
     }
 
-    /// Sets all labels. They count only if the first heartbeat creates the lease. Default: none.
+    /// Sets all labels. They apply only if the first heartbeat creates the lease. Default: none.
     pub fn labels<K: Into<String>, V: Into<String>>(mut self, labels: impl IntoIterator<Item = (K, V)>) -> Self {
         self.lease = self.lease.labels(labels);
         self
     }
 
-    /// Sets how long the cluster remembers the node once it is gone. It counts only if the first heartbeat creates the
+    /// Sets how long the cluster stores the node after it is gone. It applies only if the first heartbeat creates the
     /// lease. Default: 1 h.
     pub fn retention(mut self, retention: Duration) -> Self {
         self.lease = self.lease.retention(retention);
         self
     }
 
-    /// Sets the time between heartbeats, which varies by 4 %. Default: a quarter of the duration (10 s); at most a
-    /// third.
+    /// Sets the interval between heartbeats, which has 4 % jitter. The maximum is a third of the duration. Default: a
+    /// quarter of the duration (10 s).
     pub fn renew_every(mut self, interval: Duration) -> Self {
         self.renew_every = Some(interval);
         self
     }
 
-    /// Sets whether `tenure guard` ends the lease as soon as this process has died, if `TENURE_GUARD` is set. Set it
-    /// to false if the lease protects something that outlives this process, such as a child process or an address.
-    /// Default: yes.
+    /// Sets whether `tenure guard` ends the lease as soon as this process dies, provided that `TENURE_GUARD` is set.
+    /// Disable this if the lease protects something that outlives the process, such as a child process or an address.
+    /// Default: `true`.
     pub fn guarded(mut self, guarded: bool) -> Self {
         self.lease = self.lease.guarded(guarded);
         self
@@ -116,7 +115,7 @@ impl HeartbeatBuilder {
     /// Starts the heartbeat in the background. Must be called on a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Misuse`] if the durations do not fit together. [`Heartbeat::status`] tells everything else.
+    /// [`Error::Misuse`] if the durations are inconsistent. [`Heartbeat::status`] reports all other errors.
     pub fn start(self) -> Result<Heartbeat, Error> {
         let renew_every = self.renew_every.unwrap_or(self.duration / 4);
         let lease = self.lease.duration(self.duration).renew_every(renew_every).jitter(JITTER);
@@ -140,26 +139,27 @@ impl HeartbeatBuilder {
 /// The status of a heartbeat.
 #[derive(Clone, Debug)]
 pub enum HeartbeatStatus {
-    /// The node does not count as alive yet: no replica has answered, or another process has its name.
+    /// The node does not count as alive yet, because no replica has responded or another process is using its name.
     Waiting {
-        /// The holder that is in the way; empty if there is none, or if it is not known.
+        /// The current holder of the node's lease. It is empty if there is none, or if it is unknown.
         holder: String,
         /// The last error, if there was one.
         error: Option<Error>,
     },
     /// The node counts as alive.
     Beating {
-        /// The fencing token of the present hold. Each loss brings a new one.
+        /// The fencing token of the current grant. It changes after each loss.
         token: u64,
     },
-    /// The node counts as gone, or soon will. The heartbeat tries to come back.
+    /// The node counts as gone, or soon will. The heartbeat tries to acquire the lease again.
     Lost(LostReason),
-    /// The heartbeat has ended: [`Heartbeat::stop`] was called, or the settings are wrong, and then there is an error.
+    /// The heartbeat has ended, either because of [`Heartbeat::stop`] or because its settings are invalid. In the
+    /// latter case, this contains the error.
     Stopped(Option<Error>),
 }
 
-/// A heartbeat in the background. Dropping it sends nothing more: the node counts as alive until its lease runs out.
-/// [`Heartbeat::stop`] tells others at once that the node has left.
+/// A heartbeat that runs in the background. Dropping it stops the renewals, and the node counts as alive until its
+/// lease expires. Call [`Heartbeat::stop`] to report immediately that the node has left.
 #[derive(Debug)]
 #[must_use = "dropping a heartbeat stops it"]
 pub struct Heartbeat {
@@ -170,7 +170,7 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Returns the present status. It reads the clock, so an expired lease is never shown as beating.
+    /// Returns the current status. It reads the clock, so an expired lease is never reported as `Beating`.
     #[must_use]
     pub fn status(&self) -> HeartbeatStatus {
         let hold = self.hold.borrow().clone();
@@ -179,18 +179,18 @@ impl Heartbeat {
         beating.and_then(|hold| hold.lost()).map_or(status, HeartbeatStatus::Lost)
     }
 
-    /// Waits for the next change of the status, and returns the new one. After [`HeartbeatStatus::Stopped`] it returns
-    /// that at once.
+    /// Waits for the status to change, and returns the new status. Once the status is [`HeartbeatStatus::Stopped`], it
+    /// returns immediately.
     pub async fn changed(&mut self) -> HeartbeatStatus {
         // An error means that the task has ended, and then its last status stays.
         let _ = self.status.changed().await;
         self.status.borrow_and_update().clone()
     }
 
-    /// Stops the heartbeat and releases the lease: others see at once that the node has left.
+    /// Stops the heartbeat and releases the lease, so that other clients immediately see that the node has left.
     ///
     /// # Errors
-    /// The errors of [`Lease::release`]; the lease then runs out by itself.
+    /// The same errors as [`Lease::release`]. The lease then expires.
     pub async fn stop(mut self) -> Result<(), Error> {
         self.stop.cancel();
         match self.task.take() {
@@ -294,7 +294,7 @@ impl Task {
             if matches!(error, Error::Misuse(_)) && !error.failure().wrong_setting {
                 return Err(error);
             }
-            tracing::warn!(target: "tenure_client::heartbeat", %error, "no heartbeat; trying again");
+            tracing::warn!(target: "tenure_client::heartbeat", %error, "cannot send a heartbeat; retrying");
             self.status.send_replace(HeartbeatStatus::Waiting { holder: String::new(), error: Some(error) });
             tokio::time::sleep(MAX_RETRY_DELAY.min(self.duration / 10)).await;
         }

@@ -14,10 +14,10 @@ use crate::{
 /// The pause before each new watch during an outage.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// An elected leader.
+/// The leader of an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// The name of the candidate that leads.
+    /// The leader's holder name.
     pub holder: String,
     /// The data that it published ([`ElectionBuilder::data`](crate::ElectionBuilder::data)), often an address.
     pub data: Vec<u8>,
@@ -25,19 +25,19 @@ pub struct Leader {
     pub token: u64,
 }
 
-/// What an observer knows about an election; returned by [`LeaderWatch::next_state`].
+/// What an observer knows about an election, returned by [`LeaderWatch::next_state`].
 #[derive(Clone, Debug)]
 pub enum LeaderState {
-    /// This candidate leads.
+    /// This candidate is the leader.
     Led(Leader),
-    /// No candidate leads.
+    /// There is no leader.
     Vacant,
     /// The observer has lost contact with the cluster for this reason, and is reconnecting.
     Unknown(Error),
 }
 
-/// A watch of who leads; made by [`LeaderElection::observe`](crate::LeaderElection::observe). It resumes on another
-/// replica when one fails.
+/// A watch on an election's leader, created by [`LeaderElection::observe`](crate::LeaderElection::observe). If its
+/// replica fails, it resumes on another one.
 #[derive(Debug)]
 pub struct LeaderWatch {
     raw: RawClient,
@@ -66,13 +66,14 @@ impl LeaderWatch {
         })
     }
 
-    /// Returns the present elected leader at first, and then each change; `None` while nobody leads. Tokens never go
-    /// back, and one comes again only with [other data](crate::Leadership::proclaim). A change that was undone while
-    /// the connection was gone may be left out. If the future is dropped, nothing is lost.
+    /// Returns the current leader on the first call, and then each change. `None` means that there is no leader. Tokens
+    /// never decrease, and the same token is returned again only with [new data](crate::Leadership::proclaim). A change
+    /// that was reverted while the watch was disconnected may be skipped. This method is cancel safe: dropping the
+    /// future loses nothing.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if no replica answered within the request timeout. Who leads is then not known, and the
-    /// next call goes on trying. [`LeaderWatch::next_state`] does that by itself, and also reports a lost quorum.
+    /// [`Error::NotApplied`] if no replica responds within the request timeout. The leader is then unknown, and the
+    /// next call retries. [`LeaderWatch::next_state`] retries automatically, and also reports a lost quorum.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
         self.next_leader(false).await
     }
@@ -107,12 +108,14 @@ impl LeaderWatch {
         }
     }
 
-    /// Returns the current state, and then each change, as [`next`](Self::next) does, but outlasts any outage. Within
-    /// 15 s after losing contact with a quorum, it returns [`LeaderState::Unknown`] once. When the cluster is back, it
-    /// returns the current state, even if that has not changed. If the future is dropped, nothing is lost.
+    /// Returns the current state and then each change, like [`next`](Self::next), but survives any outage. Within 15 s
+    /// after losing contact with a quorum, it returns [`LeaderState::Unknown`] once. When the cluster recovers, it
+    /// returns the current state, even if that has not changed. This method is cancel safe: dropping the future loses
+    /// nothing.
     ///
     /// # Errors
-    /// [`Error::Refused`] or [`Error::Misuse`] if the cluster rejects the watch, for example without permission.
+    /// [`Error::Refused`] or [`Error::Misuse`] if the cluster rejects the watch, for example because a permission is
+    /// missing.
     pub async fn next_state(&mut self) -> Result<LeaderState, Error> {
         loop {
             let error = match self.next_leader(true).await {
@@ -136,8 +139,8 @@ impl LeaderWatch {
         Ok(())
     }
 
-    /// Returns the duration of the last lease that was seen, which is how long an elected leader that has died may
-    /// still be shown.
+    /// Returns the duration of the most recently observed lease. A leader that has died may still be reported for this
+    /// long.
     #[must_use]
     pub fn lease_duration(&self) -> Option<Duration> {
         self.last.duration

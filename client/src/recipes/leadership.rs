@@ -8,10 +8,11 @@ use crate::{
     recipes::election_status::RunningWork,
 };
 
-/// The leadership of this process. It is renewed in the background until it is resigned, lost or dropped.
+/// This process's leadership. The SDK renews it in the background until you resign, lose or drop it.
 ///
-/// Dropping it only stops the renewals: the others wait until the lease runs out. [`Leadership::resign`] hands over at
-/// once. One that is dropped after a loss is released when its deadline has passed.
+/// Dropping it only stops the renewals, so the other candidates must wait for the lease to expire.
+/// [`Leadership::resign`] hands over immediately. If you drop it after a loss, the SDK releases the lease once its
+/// deadline has passed.
 #[derive(Debug)]
 #[must_use = "dropping a leadership ends it"]
 pub struct Leadership {
@@ -20,32 +21,39 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Returns the fencing token. It is larger than those of all elected leaders before.
+    /// Returns the fencing token, which is larger than those of all earlier leaders.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.lease.token()
     }
 
-    /// Tells whether this process leads, by the clock as it is now. Once false, it stays false. It is false as soon as
-    /// no renewal has succeeded for the renew deadline.
+    /// Returns whether this process is the leader, based on the current clock reading. It becomes false as soon as no
+    /// renewal has succeeded within the renew deadline. Once false, it stays false.
+    ///
+    /// After a revocation, forced deletion or reclaim, it stays true until the next renewal reports the loss, although
+    /// another candidate may already be the leader. Only the [fencing token](Self::token) protects your resources then.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.lease.is_held()
     }
 
-    /// Waits until this process does not lead any more, and returns the reason. The future may be dropped at any time.
+    /// Waits until this process is no longer the leader, and returns the reason. It returns when
+    /// [`Leadership::cancellation`] fires. You can drop the future at any time.
     pub async fn lost(&self) -> LostReason {
         self.lease.lost().await
     }
 
-    /// Waits until this process hears that it is asked to step down: finish the work, and resign. It leads meanwhile,
-    /// as [`Lease::yield_requested`] describes.
+    /// Waits until this process learns that it has been asked to step down. Finish your work, and then resign. The
+    /// process remains the leader in the meantime, as [`Lease::yield_requested`] describes.
     pub async fn yield_requested(&self) {
         self.lease.yield_requested().await;
     }
 
-    /// Returns a signal that fires when the leadership ends. It fires before anybody else leads, except after a
-    /// revocation, a forced deletion or a reclaim: only the fencing token protects against those.
+    /// Returns a signal that fires when the leadership ends.
+    ///
+    /// If renewals fail, it fires before the lease expires. After a revocation, forced deletion or reclaim, another
+    /// candidate may already be the leader by the time it fires. Only the [fencing token](Self::token) protects your
+    /// resources then.
     #[must_use]
     pub fn cancellation(&self) -> Cancellation {
         self.lease.cancellation()
@@ -56,36 +64,37 @@ impl Leadership {
         &self.lease
     }
 
-    /// Publishes other data, at most 4 KiB, which observers see under the same token. The leadership goes on, also
-    /// after a failure. A later campaign begins with the [initial data](crate::ElectionBuilder::data) again.
+    /// Replaces the leader's data (up to 4 KiB), which observers see with the same token. The leadership continues even
+    /// if the call fails. A later campaign starts with the [initial data](crate::ElectionBuilder::data) again.
     ///
     /// # Errors
-    /// The errors of [`Lease::set_data`].
+    /// The same errors as [`Lease::set_data`].
     pub async fn proclaim(&self, data: &[u8]) -> Result<(), Error> {
         self.lease.set_data(data).await
     }
 
-    /// Hands over to the first candidate in the queue, in one change. Stop the work before. The call may be repeated
-    /// after an error.
+    /// Atomically hands leadership over to the first candidate in the queue. Stop your work first. The call is safe to
+    /// retry after an error.
     ///
     /// # Errors
-    /// The errors of [`Lease::release`]; the lease then runs out by itself.
+    /// The same errors as [`Lease::release`]. The lease then expires.
     pub async fn resign(&self) -> Result<(), Error> {
         self.lease.release().await
     }
 
-    /// Hands over to the candidate of this name, or to the first in the queue if that one does not wait.
+    /// Hands leadership over to the candidate with this name. If that candidate is not waiting, the first candidate in
+    /// the queue becomes the leader.
     ///
     /// # Errors
-    /// The errors of [`Lease::release_to`].
+    /// The same errors as [`Lease::release_to`].
     pub async fn resign_to(&self, successor: impl Into<String>) -> Result<(), Error> {
         self.lease.release_to(successor).await
     }
 }
 
-/// One term of leadership, as the work of [`LeaderElection::run_until`](crate::LeaderElection::run_until) sees it.
+/// One term of leadership, which [`LeaderElection::run_until`](crate::LeaderElection::run_until) passes to your work.
 ///
-/// Give a clone to every thread and task of the work. A clone does not keep the term alive.
+/// Pass a clone to each of the work's threads and tasks. A clone does not keep the term alive.
 #[derive(Clone, Debug)]
 pub struct Term {
     pub(super) lease: Arc<Lease>,
@@ -100,28 +109,29 @@ impl Term {
         self.lease.token()
     }
 
-    /// Tells whether the work must stop, because of a loss, a request to yield, a failed health check or a shutdown.
-    /// It reads the clock.
+    /// Returns whether the work must stop because of a loss, a yield request, a failed health check or a shutdown. It
+    /// reads the clock.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         self.stop.is_cancelled()
     }
 
-    /// Waits until the work must stop. The future may be dropped at any time.
+    /// Waits until the work must stop. You can drop the future at any time.
     pub async fn cancelled(&self) {
         self.stop.cancelled().await;
     }
 
-    /// Tells whether this process still leads. It reads the clock. During a shutdown or a yield it stays true until the
-    /// work returns, so the work can check it before a last write.
+    /// Returns whether this process is still the leader. It reads the clock, and has the same limits as
+    /// [`Leadership::is_leader`]. During a shutdown or a yield, it stays true until the work returns, so the work can
+    /// check it before a final write.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.lease.is_held()
     }
 
-    /// Runs a blocking step as [`tokio::task::spawn_blocking`] does. Nothing can abort such a step, so the
+    /// Runs a blocking step, like [`tokio::task::spawn_blocking`]. Such a step cannot be aborted, so the
     /// [health check](crate::LeaderElection::check_health) fails if it outlives the lease. Await it before the work
-    /// returns, or else the lease is left to expire.
+    /// returns. Otherwise, the lease is left to expire.
     pub fn spawn_blocking<T: Send + 'static>(
         &self,
         step: impl FnOnce() -> T + Send + 'static,
@@ -133,10 +143,10 @@ impl Term {
         })
     }
 
-    /// Publishes other data, as [`Leadership::proclaim`] does.
+    /// Replaces the leader's data, like [`Leadership::proclaim`].
     ///
     /// # Errors
-    /// The errors of [`Lease::set_data`].
+    /// The same errors as [`Lease::set_data`].
     pub async fn proclaim(&self, data: &[u8]) -> Result<(), Error> {
         self.lease.set_data(data).await
     }

@@ -28,10 +28,11 @@ const RESTART_DELAY: Duration = Duration::from_millis(50);
 impl Client {
     /// Waits until this process holds all of these leases, and returns them in the given order.
     ///
-    /// The leases are acquired one after the other, sorted by namespace and name, so callers cannot deadlock with each
-    /// other. If one is lost or asked to yield meanwhile, all are released, and the call begins again. Others can see a
-    /// part of the set held. The whole call has one time limit: the shortest [`wait_for`](LeaseBuilder::wait_for) of
-    /// the builders, or none. Dropping the future releases everything in the background.
+    /// The leases are acquired one at a time, sorted by namespace and name, so callers cannot deadlock with each other.
+    /// If a lease is lost or asked to yield in the meantime, the call releases them all and starts again. It is not
+    /// atomic: other clients can see that only some of the leases are held. The timeout for the whole call is the
+    /// shortest [`wait_for`](LeaseBuilder::wait_for) among the builders, if any sets one. Dropping the future releases
+    /// everything in the background.
     ///
     /// ```no_run
     /// # use tenure_client::Client;
@@ -46,8 +47,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Refused`] if the wait is over; otherwise the errors of [`Client::begin_all`] and
-    /// [`LeaseSetAttempt::next`]. Whatever was granted until then is released.
+    /// [`Error::Refused`] if the wait times out. Otherwise, the same errors as [`Client::begin_all`] and
+    /// [`LeaseSetAttempt::next`]. Any leases that were already granted are released.
     pub async fn acquire_all(leases: impl IntoIterator<Item = LeaseBuilder>) -> Result<Vec<Lease>, Error> {
         let mut attempt = Self::begin_all(leases)?;
         loop {
@@ -62,15 +63,15 @@ impl Client {
         }
     }
 
-    /// Begins what [`Client::acquire_all`] does, as an attempt that tells each of its steps. Nothing is sent before the
-    /// first [`LeaseSetAttempt::next`].
+    /// Like [`Client::acquire_all`], but returns an attempt that reports each step. Nothing is sent until the first
+    /// call to [`LeaseSetAttempt::next`].
     ///
     /// # Errors
-    /// [`Error::Misuse`] if there is no lease, if one occurs twice, or if the options of one do not fit together.
+    /// [`Error::Misuse`] if the list is empty, a lease occurs twice, or a lease has inconsistent options.
     pub fn begin_all(leases: impl IntoIterator<Item = LeaseBuilder>) -> Result<LeaseSetAttempt, Error> {
         let mut wanted: Vec<_> = leases.into_iter().enumerate().collect();
         let Some((_, first)) = wanted.first() else {
-            return Err(Error::wrong_option(CALL, "leases", "must name at least one lease"));
+            return Err(Error::wrong_option(CALL, "leases", "must contain at least one lease"));
         };
         let transport = Arc::clone(first.client.transport());
         wanted.iter().try_for_each(|(_, lease)| lease.terms().map(drop))?;
@@ -108,28 +109,29 @@ fn key(lease: &LeaseBuilder) -> (&str, &str) {
 }
 
 fn wait_is_over(obstacle: &str) -> Error {
-    Error::refused(CALL.to_owned(), format!("{obstacle}, and the wait is over"))
+    Error::refused(CALL.to_owned(), format!("{obstacle}, and the wait timed out"))
 }
 
 /// One step of a [`LeaseSetAttempt`].
 #[derive(Debug)]
 pub enum SetStep {
-    /// The attempt waits in the queue of one lease, and holds those that are sorted before it.
+    /// The attempt is waiting in the queue of one lease, and holds the leases that sort before it.
     Queued {
-        /// The position in the queue; 1 is next.
+        /// The queue position, where 1 is next.
         position: u32,
-        /// The lease, with its present holder.
+        /// The lease, with its current holder.
         lease: Box<LeaseInfo>,
     },
     /// This process holds all leases, which are in the given order. This is the last step.
     Held(Vec<Lease>),
-    /// Somebody else holds this lease, and the wait is over. The others are released. This is the last step.
+    /// Another client holds this lease, and the wait has timed out. The other leases have been released. This is the
+    /// last step.
     Denied(Box<LeaseInfo>),
 }
 
-/// An attempt to get several leases, step by step; made by [`Client::begin_all`].
+/// A step-by-step attempt to acquire several leases, created by [`Client::begin_all`].
 ///
-/// Dropping it gives up its place in a queue, and releases what it holds, in the background.
+/// Dropping it leaves the queue and releases its leases in the background.
 #[derive(Debug)]
 pub struct LeaseSetAttempt {
     /// The source of time and of randomness, which is that of the first builder.
@@ -157,12 +159,13 @@ enum AfterReleases {
 }
 
 impl LeaseSetAttempt {
-    /// Waits for the next step. If the future is dropped, nothing is lost: the next call returns that step. Must be
-    /// called on a tokio runtime.
+    /// Waits for the next step. This method is cancel safe: if you drop the future, the next call returns that step.
+    /// Must be called on a tokio runtime.
     ///
     /// # Errors
-    /// The errors of [`LeaseAttempt::next`], and [`Error::Refused`] if a lease was lost or asked to yield when no time
-    /// was left. All leases are released before an error is returned, and the next call begins again with the first.
+    /// The same errors as [`LeaseAttempt::next`], and [`Error::Refused`] if a lease is lost or asked to yield when no
+    /// wait time is left. All leases are released before an error is returned, and the next call starts again with the
+    /// first lease.
     pub async fn next(&mut self) -> Result<SetStep, Error> {
         loop {
             // A lease that cannot be released runs out by itself, because nobody renews it.
@@ -173,7 +176,7 @@ impl LeaseSetAttempt {
             match self.after_releases.take() {
                 Some(AfterReleases::Deny(lease)) => return Ok(SetStep::Denied(lease)),
                 Some(AfterReleases::Fail(error)) => return Err(error),
-                _ if self.decided => return Err(Error::misuse(CALL, "it was decided before")),
+                _ if self.decided => return Err(Error::misuse(CALL, "this attempt has already finished")),
                 Some(AfterReleases::BeginAgain) | None => {}
             }
             if let Some(step) = self.advance().await {
@@ -182,10 +185,10 @@ impl LeaseSetAttempt {
         }
     }
 
-    /// Gives up the place in a queue and all leases, and returns when the cluster has confirmed it.
+    /// Leaves the queue, releases all leases, and waits for the cluster to confirm it.
     ///
     /// # Errors
-    /// The errors of [`LeaseAttempt::give_up`].
+    /// The same errors as [`LeaseAttempt::give_up`].
     pub async fn give_up(mut self) -> Result<(), Error> {
         self.release_all();
         self.released().await

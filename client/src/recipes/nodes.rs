@@ -22,7 +22,7 @@ use crate::{
     raw::{client::RawClient, watch::WatchStream},
 };
 
-/// The default namespace of heartbeats and nodes. Locks and elections have another one, because every lease in this
+/// The default namespace for heartbeats and nodes. Locks and elections use a different one, because every lease in this
 /// namespace counts as a node.
 pub const NODES_NAMESPACE: &str = "nodes";
 
@@ -33,14 +33,14 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCondition {
-    /// The heartbeats of the node arrive.
+    /// The node's heartbeats are arriving.
     Ready,
     /// The heartbeats have stopped: the node crashed, or it cannot reach the cluster.
     Unknown {
-        /// The time at which the last heartbeat ran out, by the raft leader's wall clock; `None` if that is not known.
+        /// When the last heartbeat expired, by the Raft leader's wall clock. `None` if that is unknown.
         since: Option<SystemTime>,
     },
-    /// The node said that it leaves, or never sent a heartbeat.
+    /// The node reported that it has left, or has never sent a heartbeat.
     Left,
 }
 
@@ -75,31 +75,32 @@ fn end_of_last_heartbeat(lease: &LeaseInfo) -> Option<SystemTime> {
     lease.renew_time.or(lease.acquire_time)?.checked_add(lease.duration?)
 }
 
-/// All nodes at one time.
+/// A snapshot of all nodes.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default)]
 pub struct NodesView {
-    /// The revision of the cluster up to which every change is in the view.
+    /// The view reflects every change up to this revision.
     pub revision: u64,
     /// The nodes, ordered by namespace and name.
     pub nodes: Vec<Node>,
-    /// The reason why the view may be out of date: it has lost contact with a quorum. `None` while the view is live.
+    /// The error with which the view lost contact with a quorum, so that it may be stale. `None` while the view is
+    /// live.
     pub error: Option<Error>,
 }
 
-/// A node that has come, changed or gone.
+/// A node that was added, changed or removed.
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub struct NodeChange {
-    /// The node after the change. If it was deleted, the node as it was last known.
+    /// The node after the change. For a deletion, this is its last known state.
     pub node: Node,
-    /// Set if the lease of the node was deleted, or if its labels do not match the selector any more.
+    /// Whether the node's lease was deleted, or its labels no longer match the selector.
     pub deleted: bool,
 }
 
-/// The settings of a view of nodes; made by [`Client::nodes`].
+/// The settings of a view of nodes, created by [`Client::nodes`].
 #[derive(Clone, Debug)]
-#[must_use = "nothing is read before `watch`, `list` or `changes`"]
+#[must_use = "nothing is read until you call `watch`, `list` or `changes`"]
 pub struct NodesBuilder {
     raw: RawClient,
     request: WatchRequest,
@@ -107,9 +108,9 @@ pub struct NodesBuilder {
 }
 
 impl Client {
-    /// Prepares a live view of the nodes that send heartbeats ([`Client::heartbeat`]).
+    /// Returns a builder for a live view of the nodes that send heartbeats ([`Client::heartbeat`]).
     ///
-    /// End with [`watch`](NodesBuilder::watch), [`list`](NodesBuilder::list) or [`changes`](NodesBuilder::changes).
+    /// Finish with [`watch`](NodesBuilder::watch), [`list`](NodesBuilder::list) or [`changes`](NodesBuilder::changes).
     pub fn nodes(&self) -> NodesBuilder {
         let request =
             WatchRequest { namespace: NODES_NAMESPACE.to_owned(), send_initial: true, ..WatchRequest::default() };
@@ -121,19 +122,21 @@ impl NodesBuilder {
     setters! {
         /// Sets the namespace. Default: [`NODES_NAMESPACE`].
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
-        /// Shows the nodes of all namespaces. Every lease counts as a node then. Default: no.
+        /// Includes all namespaces, in which case every lease counts as a node. Default: `false`.
         all_namespaces(all: bool) => request.all_namespaces = all;
-        /// Shows only nodes whose labels match, in the syntax of Kubernetes: `zone=a,tier in (web,db)`. Default: all.
+        /// Includes only the nodes that match this Kubernetes label selector, such as `zone=a,tier in (web,db)`.
+        /// Default: all nodes.
         selector(selector: impl Into<String>) => request.label_selector = selector.into();
-        /// Makes [`NodeChanges::next`] fail within 15 s after it has lost contact with a quorum. A view always shows that
-        /// in [`NodesView::error`]. Default: no, any replica that responds will do.
+        /// Makes [`NodeChanges::next`] fail within 15 s after it loses contact with a quorum. A view always reports
+        /// this in [`NodesView::error`]. Default: `false`, so the watch uses any replica that responds.
         require_quorum(require: bool) => requires_quorum = require;
     }
 
-    /// Lists the nodes, and goes on watching them in the background.
+    /// Lists the nodes, and keeps watching them in the background.
     ///
     /// # Errors
-    /// [`Error::Misuse`] for a wrong selector, [`Error::NotApplied`] if no replica answered within the request timeout.
+    /// [`Error::Misuse`] if the selector is invalid, and [`Error::NotApplied`] if no replica responds within the
+    /// request timeout.
     pub async fn watch(self) -> Result<Nodes, Error> {
         let (feed, first) = self.require_quorum(true).open().await?;
         let mut known = Known::default();
@@ -142,19 +145,20 @@ impl NodesBuilder {
         Ok(Nodes { known, task: tokio::spawn(follow(feed, sender)) })
     }
 
-    /// Returns the nodes as they are now.
+    /// Returns the current state of the nodes.
     ///
     /// # Errors
-    /// Those of [`watch`](Self::watch).
+    /// The same errors as [`watch`](Self::watch).
     pub async fn list(self) -> Result<NodesView, Error> {
         let (_, News { events, revision, .. }) = self.open().await?;
         Ok(NodesView { revision, nodes: events.into_iter().filter_map(node_of).collect(), error: None })
     }
 
-    /// Follows the nodes one by one. Among many nodes, this is much cheaper than a view of all after each change.
+    /// Watches changes to individual nodes. With many nodes, this is much cheaper than taking a full view after each
+    /// change.
     ///
     /// # Errors
-    /// Those of [`watch`](Self::watch).
+    /// The same errors as [`watch`](Self::watch).
     pub async fn changes(self) -> Result<NodeChanges, Error> {
         let (feed, first) = self.open().await?;
         Ok(NodeChanges { feed, first: Some(first), known: Known::default() })
@@ -184,14 +188,14 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// Returns the nodes as they are known now.
+    /// Returns the latest known state of the nodes.
     #[must_use]
     pub fn view(&self) -> NodesView {
         self.known.borrow().view()
     }
 
-    /// Waits for a change that was not returned yet, and returns the nodes as they are known then. Several changes may
-    /// come as one. If the future is dropped, nothing is lost.
+    /// Waits for a change that has not been returned yet, and returns the latest known state of the nodes. Several
+    /// changes may be combined into one. This method is cancel safe: dropping the future loses nothing.
     pub async fn changed(&mut self) -> NodesView {
         if self.known.changed().await.is_err() {
             // The runtime of the watch is gone, and nothing will ever change.
@@ -227,7 +231,7 @@ async fn follow(mut feed: Feed, known: watch::Sender<Known>) {
     }
 }
 
-/// The changes of nodes; made by [`NodesBuilder::changes`]. Dropping it ends the watch.
+/// A stream of node changes, created by [`NodesBuilder::changes`]. Dropping it ends the watch.
 #[derive(Debug)]
 pub struct NodeChanges {
     feed: Feed,
@@ -236,12 +240,12 @@ pub struct NodeChanges {
 }
 
 impl NodeChanges {
-    /// Waits for changes, and returns them in their order. The first ones are all nodes that exist. Renewals are no
-    /// changes, and a caller that falls far behind gets only the newest state of each node. If the future is dropped,
-    /// nothing is lost.
+    /// Waits for changes, and returns them in order. The first changes list all existing nodes. Renewals do not count
+    /// as changes, and a caller that falls far behind receives only the latest state of each node. This method is
+    /// cancel safe: dropping the future loses nothing.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if no replica answered within the request timeout. The next call tries again.
+    /// [`Error::NotApplied`] if no replica responds within the request timeout. The next call retries.
     pub async fn next(&mut self) -> Result<Vec<NodeChange>, Error> {
         let mut changes = Vec::new();
         while changes.is_empty() {

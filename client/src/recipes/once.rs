@@ -27,10 +27,10 @@ use crate::{
 };
 
 impl RawClient {
-    /// Marks the due time of a hold as done. The hold goes on.
+    /// Marks the holder's scheduled run as completed. The holder keeps the lease.
     ///
     /// # Errors
-    /// The errors of [`Lease::complete`].
+    /// The same errors as [`Lease::complete`].
     pub async fn complete(&self, request: CompleteRequest) -> Result<CompleteResponse, Error> {
         let call = Call::new("complete", &request.namespace, &request.name, Effect::Idempotent);
         match self.unary(call, request, async |channel, request| lease_service(channel).complete(request).await).await {
@@ -42,12 +42,13 @@ impl RawClient {
         }
     }
 
-    /// Writes the record of a job.
+    /// Updates the stored state of a job.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if there is no such job, and with `CLUSTER_VERSION_TOO_OLD`
-    /// before cluster version 8. `RUN` and `CANCEL` are not sent twice, so a lost answer is [`Error::OutcomeUnknown`].
-    /// For the other actions of an operator, see [`strict_writes`](crate::ClientBuilder::strict_writes).
+    /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if the job does not exist, or `CLUSTER_VERSION_TOO_OLD`
+    /// before cluster version 8. `RUN` and `CANCEL` are never sent twice, so a lost response causes
+    /// [`Error::OutcomeUnknown`]. For the other operator actions, see
+    /// [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub async fn update_job(&self, request: UpdateJobRequest) -> Result<UpdateJobResponse, Error> {
         let effect = match request.action() {
             Action::Run | Action::Cancel => Effect::Once,
@@ -61,34 +62,36 @@ impl RawClient {
 }
 
 impl Client {
-    /// Does what [`LeaseBuilder::once`] does, with the default settings.
+    /// Calls [`LeaseBuilder::once`] with the default settings.
     ///
     /// # Errors
-    /// The errors of [`LeaseBuilder::once`].
+    /// The same errors as [`LeaseBuilder::once`].
     pub async fn once(&self, name: impl Into<String>, due: SystemTime) -> Result<Option<Lease>, Error> {
         self.lease(name).once(due).await
     }
 }
 
 impl LeaseBuilder {
-    /// Makes [`once`](Self::once) complete the run before it returns it. The work then begins at most once, and is not
-    /// made up if this process dies. Its release reports a success, unless [`Lease::set_result`] has set another result.
+    /// Makes [`once`](Self::once) complete the run before returning it. The work then starts at most once, and is not
+    /// retried if this process dies. The release reports a success, unless you set another result with
+    /// [`Lease::set_result`].
     pub fn at_most_once(mut self) -> Self {
         self.bid.at_most_once = true;
         self
     }
 
-    /// Asks for the run of this due time, and returns `None` if it or a later one is completed. While another process
-    /// runs it, this one waits as a standby, for ever unless [`LeaseBuilder::wait_for`] was set.
+    /// Acquires the run for this scheduled time. Returns `None` if this or a later run has been completed. While
+    /// another process holds the run, this process waits as a standby. It waits indefinitely unless you set
+    /// [`LeaseBuilder::wait_for`].
     ///
-    /// [Complete](Lease::complete) the run after the work, and release it. A run that is released or lost without that
-    /// goes to the next standby. All machines must name the same due time, so take it from the schedule and not from
-    /// the clock. A fraction of a second is cut off.
+    /// After your work, [complete](Lease::complete) the run and release it. A run that is released or lost without
+    /// being completed passes to the next standby. All machines must use the same scheduled time, so take it from the
+    /// schedule, not from the clock. It is truncated to whole seconds.
     ///
     /// ```no_run
     /// # async fn example(client: tenure_client::Client, due: std::time::SystemTime) -> Result<(), tenure_client::Error> {
     /// if let Some(run) = client.lease("report").once(due).await? {
-    ///     println!("making the report with token {}", run.token());
+    ///     println!("creating the report with token {}", run.token());
     ///     run.complete().await?;
     ///     run.release().await?;
     /// }
@@ -97,7 +100,7 @@ impl LeaseBuilder {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Refused`] if the wait is over; otherwise the errors of [`LeaseBuilder::begin_once`] and
+    /// [`Error::Refused`] if the wait times out. Otherwise, the same errors as [`LeaseBuilder::begin_once`] and
     /// [`RunAttempt::next`].
     pub async fn once(self, due: SystemTime) -> Result<Option<Lease>, Error> {
         let text = format!("acquire {}/{}", self.request.namespace, self.request.name);
@@ -108,17 +111,18 @@ impl LeaseBuilder {
                 RunStep::Held(run) => return Ok(Some(run)),
                 RunStep::Done => return Ok(None),
                 RunStep::Denied(lease) => {
-                    return Err(Error::refused(text, format!("{} holds it, and the wait is over", lease.holder)));
+                    return Err(Error::refused(text, format!("{} holds it, and the wait timed out", lease.holder)));
                 }
             }
         }
     }
 
-    /// Begins what [`LeaseBuilder::once`] does, as an attempt that tells each of its steps. Nothing is sent before the
-    /// first [`RunAttempt::next`]. Must be called on a tokio runtime.
+    /// Like [`LeaseBuilder::once`], but returns an attempt that reports each step. Nothing is sent until the first call
+    /// to [`RunAttempt::next`]. Must be called on a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Misuse`] if the due time is not after 1970, or if the options do not fit it or each other.
+    /// [`Error::Misuse`] if the scheduled time is not after the start of 1970, or if the options are inconsistent or do
+    /// not apply to a run.
     pub fn begin_once(mut self, due: SystemTime) -> Result<RunAttempt, Error> {
         self.bid.due_time = Some(whole_second("acquire", due)?);
         self.begin_run()
@@ -147,24 +151,24 @@ impl LeaseBuilder {
 /// One step of a [`RunAttempt`].
 #[derive(Debug)]
 pub enum RunStep {
-    /// The attempt waits as a standby. Returned again when the position changes.
+    /// The attempt is waiting as a standby. This step is returned again whenever the position changes.
     Queued {
-        /// The position in the queue; 1 is next.
+        /// The queue position, where 1 is next.
         position: u32,
-        /// The lease, with its present holder and the due time of that holder.
+        /// The lease, with its current holder and that holder's scheduled time.
         lease: Box<LeaseInfo>,
     },
-    /// This process has the run. This is the last step.
+    /// This process holds the run. This is the last step.
     Held(Lease),
-    /// This due time, or a later one, is completed. This is the last step.
+    /// This or a later run has been completed. This is the last step.
     Done,
-    /// Somebody else holds the lease, and the wait is over. This is the last step.
+    /// Another client holds the lease, and the wait has timed out. This is the last step.
     Denied(Box<LeaseInfo>),
 }
 
-/// An attempt to get a run, step by step; made by [`LeaseBuilder::begin_once`].
+/// A step-by-step attempt to acquire a scheduled run, created by [`LeaseBuilder::begin_once`].
 ///
-/// Dropping it gives up the place in the queue, or the grant, in the background.
+/// Dropping it leaves the queue, or releases the grant, in the background.
 #[derive(Debug)]
 pub struct RunAttempt {
     attempt: LeaseAttempt,
@@ -189,12 +193,12 @@ impl RunAttempt {
         self.attempt.holder()
     }
 
-    /// Waits for the next step. If the future is dropped, nothing is lost: the next call returns that step.
+    /// Waits for the next step. This method is cancel safe: if you drop the future, the next call returns that step.
     ///
     /// # Errors
-    /// The errors of [`LeaseAttempt::next`], among them [`Error::Misuse`] for a due time that is more than 60 s ahead
-    /// of the replica's clock. With [`at_most_once`](LeaseBuilder::at_most_once) also those of [`Lease::complete`]; the
-    /// run is then released, and the attempt is over.
+    /// The same errors as [`LeaseAttempt::next`], including [`Error::Misuse`] if the scheduled time is more than 60 s
+    /// ahead of the replica's clock. With [`at_most_once`](LeaseBuilder::at_most_once), also the errors of
+    /// [`Lease::complete`]. The run is then released, and the attempt ends.
     pub async fn next(&mut self) -> Result<RunStep, Error> {
         loop {
             if let Some(run) = &self.uncompleted.0 {
@@ -218,10 +222,10 @@ impl RunAttempt {
         }
     }
 
-    /// Gives up the place in the queue, or the grant, and returns when the cluster has confirmed it.
+    /// Leaves the queue or releases the grant, and waits for the cluster to confirm it.
     ///
     /// # Errors
-    /// The errors of [`LeaseAttempt::give_up`].
+    /// The same errors as [`LeaseAttempt::give_up`].
     pub async fn give_up(mut self) -> Result<(), Error> {
         match self.uncompleted.0.take() {
             Some(run) => {

@@ -6,11 +6,11 @@ use sha2::{Digest as _, Sha256};
 const PREFIX: &str = "x--";
 const MAX_NAME_BYTES: usize = 253;
 
-/// Returns a valid lease name for any text or bytes, such as a path. Different inputs get different names.
+/// Converts any text or bytes, such as a path, to a valid lease name. Different inputs produce different names.
 ///
-/// A valid name stays as it is, unless it begins with `x--`. Anything else becomes `x--` and its bytes, where each byte
-/// other than `a`-`z` and `0`-`9` is a dash and two hex digits. If the input is empty, or that name has more than 253
-/// characters, the name is made of the SHA-256 of the input.
+/// A valid name is returned unchanged, unless it starts with `x--`. Any other input gets the prefix `x--`, and each
+/// byte other than `a`-`z` and `0`-`9` is encoded as a dash and two hex digits. If the input is empty, or the result
+/// would exceed 253 characters, the name is derived from the input's SHA-256 hash.
 ///
 /// ```
 /// assert_eq!(tenure_client::safe_name("nightly"), "nightly");

@@ -16,21 +16,23 @@ use crate::{
 };
 
 impl Client {
-    /// Does what [`LeaseBuilder::shard_group`] does, with the default settings.
+    /// Calls [`LeaseBuilder::shard_group`] with the default settings.
     ///
     /// # Errors
-    /// The errors of [`LeaseBuilder::shard_group`].
+    /// The same errors as [`LeaseBuilder::shard_group`].
     pub async fn shard_group(&self, name: impl Into<String>, count: u32) -> Result<ShardGroup, Error> {
         self.lease(name).shard_group(count).await
     }
 }
 
 impl LeaseBuilder {
-    /// Joins the workers among whom the shards 0 to `count - 1` of this lease are divided, and returns once the cluster
-    /// has confirmed the place. All workers name the same count, from 1 to 131,072, and each has its own holder name.
+    /// Joins the group of workers that share this lease's shards, numbered 0 to `count - 1`. It returns once the
+    /// cluster has confirmed the join. All workers must use the same count, from 1 to 131,072, and each needs its own
+    /// holder name.
     ///
-    /// The settings apply to each shard, and the [`drain`](Self::drain) time is 30 s by default. With
-    /// [`reclaim`](Self::reclaim), the shards that this holder name still has come back at once, with new tokens.
+    /// The settings apply to each shard, and the [`drain`](Self::drain) time defaults to 30 s. With
+    /// [`reclaim`](Self::reclaim), the worker immediately gets back the shards that are still held under its name, with
+    /// new tokens.
     ///
     /// ```no_run
     /// # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
@@ -47,16 +49,16 @@ impl LeaseBuilder {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Refused`] with the reason `SHARDS_MISMATCH` if the lease is in use with another count, or not as a
-    /// group. [`Error::Misuse`] for a wrong count, and for an option that a worker cannot have: `limit`, `shared`,
-    /// `priority`, `preempt_after`, `wait_for` and `at_most_once`. Otherwise the errors of
+    /// [`Error::Refused`] with the reason `SHARDS_MISMATCH` if the lease is in use with a different count, or not as a
+    /// group. [`Error::Misuse`] if the count is invalid, or if you set an option that does not apply to a worker:
+    /// `limit`, `shared`, `priority`, `preempt_after`, `wait_for` or `at_most_once`. Otherwise, the same errors as
     /// [`LeaseAttempt::next`](crate::LeaseAttempt::next).
     pub async fn shard_group(mut self, count: u32) -> Result<ShardGroup, Error> {
         if matches!(self.wait, Wait::For(_)) {
             return Err(Error::wrong_option(
                 "acquire",
                 "wait_for",
-                "is no option of a worker, which stays until it leaves",
+                "does not apply to a worker, which stays until it leaves",
             ));
         }
         self.bid.shards = Some(count);
@@ -76,10 +78,10 @@ impl LeaseBuilder {
     }
 }
 
-/// The place of this process in a group of workers; made by [`LeaseBuilder::shard_group`].
+/// This process's membership in a group of workers, created by [`LeaseBuilder::shard_group`].
 ///
-/// It keeps the place through failures of replicas and outages of any length, and claims and renews its shards in the
-/// background. Dropping it does what [`ShardGroup::leave`] does, in the background.
+/// The worker stays in the group through replica failures and outages of any length. It claims and renews its shards in
+/// the background. Dropping it performs [`ShardGroup::leave`] in the background.
 #[derive(Debug)]
 #[must_use = "dropping the group leaves it"]
 pub struct ShardGroup {
@@ -93,45 +95,47 @@ impl ShardGroup {
         self.worker.holder()
     }
 
-    /// Waits for the next shard; `None` once this worker has left. If the future is dropped, nothing is lost.
+    /// Waits for the next shard, or returns `None` once this worker has left. This method is cancel safe: dropping the
+    /// future loses nothing.
     ///
-    /// A shard is an ordinary lease with a [number](Lease::number). Release it when it is
-    /// [asked to yield](Lease::yield_requested) and has drained. One that is asked to yield or lost before this call
-    /// has returned it is never returned. A number can come again with a larger token; its earlier handle is then lost.
+    /// A shard is an ordinary lease with a [number](Lease::number). When it is
+    /// [asked to yield](Lease::yield_requested), finish its work and release it. A shard that is asked to yield or lost
+    /// before this call returns it is skipped. The same number can be returned again with a larger token, in which case
+    /// its earlier handle is lost.
     ///
     /// # Errors
-    /// [`Error::Refused`] or [`Error::Misuse`] if the place has ended for good, for example with the reason `RECLAIMED`
-    /// because another process has joined with this holder name. All shards are then asked to yield, and later calls
-    /// return the same error.
+    /// [`Error::Refused`] or [`Error::Misuse`] if the worker has been permanently removed from the group. For example,
+    /// the reason is `RECLAIMED` if another process has joined with the same holder name. All shards are then asked to
+    /// yield, and later calls return the same error.
     pub async fn next(&mut self) -> Result<Option<Lease>, Error> {
         self.worker.next().await
     }
 
-    /// Ends the place, releases the shards that [`ShardGroup::next`] has not returned, and asks the others to yield.
-    /// Those are renewed until the program releases them; their [`yield_in`](Lease::yield_in) counts the drain time
-    /// down. If the future is dropped after its first poll, all this goes on in the background.
+    /// Leaves the group, releases the shards that [`ShardGroup::next`] has not returned yet, and asks the others to
+    /// yield. Those are renewed until you release them, and their [`yield_in`](Lease::yield_in) counts down the drain
+    /// time. If you drop the future after its first poll, this continues in the background.
     ///
     /// # Errors
-    /// The errors of [`Lease::release`]. The worker has left all the same: the cluster gives it no more shards, and
-    /// those that could not be released run out.
+    /// The same errors as [`Lease::release`]. The worker has left regardless: it receives no more shards, and any
+    /// shards that could not be released expire.
     pub async fn leave(&self) -> Result<(), Error> {
         self.worker.end(Ending::Leave).await
     }
 
-    /// Leaves, and releases all shards. Stop the work on them first.
+    /// Leaves the group and releases all shards. Stop the work on them first.
     ///
     /// # Errors
-    /// The errors of [`ShardGroup::leave`].
+    /// The same errors as [`ShardGroup::leave`].
     pub async fn close(&self) -> Result<(), Error> {
         self.worker.end(Ending::Close).await
     }
 
-    /// Ends the place and the renewals, and releases nothing. The handles are lost, so stop the work first. A process
-    /// that joins with the same holder name and [`reclaim`](LeaseBuilder::reclaim) before the shards run out gets
-    /// them back, so that a restart moves none. The worker is no longer [guarded](LeaseBuilder::guarded).
+    /// Leaves the group and stops the renewals, but releases no shards. Their handles are lost, so stop the work first.
+    /// A process that joins with the same holder name and [`reclaim`](LeaseBuilder::reclaim) before the shards expire
+    /// gets them back, so a restart moves no shards. The worker is no longer [guarded](LeaseBuilder::guarded).
     ///
     /// # Errors
-    /// The errors of [`ShardGroup::leave`].
+    /// The same errors as [`ShardGroup::leave`].
     pub async fn close_keeping_shards(&self) -> Result<(), Error> {
         self.worker.end(Ending::Keep).await
     }

@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// The result of the work of [`LeaderElection::run_until`]. The operator `?` converts most errors into it.
+/// The result that the work of [`LeaderElection::run_until`] returns. The `?` operator converts most errors to it.
 pub type WorkResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 /// Supervises the terms of one call of `run` or `run_until`.
@@ -169,7 +169,12 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
         } else if lease.lost_reason().is_none_or(|reason| reason.is_preempted())
             && let Err(error) = lease.release().await
         {
-            tracing::warn!(target: "tenure_client::election", election = self.election.name, %error, "cannot resign; the lease runs out by itself");
+            tracing::warn!(
+                target: "tenure_client::election",
+                election = self.election.name,
+                %error,
+                "cannot resign; the lease is left to expire"
+            );
         }
     }
 }
@@ -315,15 +320,15 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> RunError {
     RunError::Panicked(text.unwrap_or_else(|| "without a message".into()))
 }
 
-/// The way in which [`LeaderElection::run`] ended.
+/// How [`LeaderElection::run`] ended.
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub enum RunOutcome {
     /// `cancel` completed. The lease was released, if it was held.
     Cancelled,
-    /// `on_started` ended by itself. The lease was released.
+    /// `on_started` returned without being cancelled. The lease was released.
     WorkEnded,
-    /// The lease was lost, or the leader had to step down, while `on_started` ran, which has ended since.
+    /// The lease was lost, or the leader had to step down, while `on_started` was running. It has since ended.
     Lost(LostReason),
 }
 
@@ -331,14 +336,14 @@ pub enum RunOutcome {
 #[non_exhaustive]
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The candidate was not elected.
+    /// The campaign failed.
     #[error(transparent)]
     Campaign(Error),
     /// A callback panicked with this message.
     #[error("a callback panicked: {0}")]
     Panicked(String),
-    /// `on_started` was told to stop, then aborted, and still runs. The only safe thing left is to end the process.
-    #[error("the work did not stop when it was told to; end this process before the lease runs out")]
+    /// The work was cancelled and then aborted, but is still running. The only safe response is to exit the process.
+    #[error("the work did not stop when it was cancelled; exit this process before the lease expires")]
     StillRunning,
     /// The work of [`LeaderElection::run_until`] returned this error while this process was the leader.
     #[error("the leader's work failed: {0}")]

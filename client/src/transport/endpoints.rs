@@ -123,7 +123,7 @@ impl Endpoints {
         for address in addresses {
             let bare = address.strip_prefix("https://");
             if bare.is_some() && dial.tls.is_none() {
-                return Err(format!("endpoint {address:?} uses TLS, which needs the certificates of an authority"));
+                return Err(format!("endpoint {address:?} uses TLS, which needs a CA certificate"));
             }
             let known = KnownEndpoint::new(bare.unwrap_or(address), true, random)?;
             if all.iter().all(|earlier| earlier.address != known.address) {

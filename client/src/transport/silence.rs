@@ -15,13 +15,13 @@ const SILENCE_AFTER: Duration = Duration::from_secs(1);
 /// The number of failed attempts that are remembered for messages.
 const MAX_REMEMBERED: usize = 4;
 
-/// A call that no replica has answered for a second, and that is still being tried.
+/// A call that has had no response for a second, and is still being retried.
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub struct Silence {
-    /// The endpoints that were tried, each with the reason why it did not answer.
+    /// The endpoints that were tried, each with the reason why it did not respond.
     pub tried: Vec<(String, String)>,
-    /// The time for which the call is still tried.
+    /// How much longer the client will keep retrying.
     pub left: Duration,
 }
 
@@ -79,7 +79,7 @@ impl SilenceTimer {
             let Some(in_use) = endpoint_in_use() else { return };
             let mut tried = attempts.current();
             if !tried.iter().any(|(endpoint, _)| *endpoint == in_use) {
-                tried.push((in_use, "silent".to_owned()));
+                tried.push((in_use, "unresponsive".to_owned()));
             }
             callback(&Silence { tried, left: left.saturating_sub(SILENCE_AFTER) });
         });

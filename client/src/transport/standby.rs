@@ -132,7 +132,12 @@ async fn run(client: Weak<Transport>) {
             && let Some(_permit) = Permit::take()
         {
             let end = keep(&client, address).await;
-            tracing::debug!(target: "tenure_client::standby", endpoint = address, ?end, "a standby has ended");
+            tracing::debug!(
+                target: "tenure_client::standby",
+                endpoint = address,
+                ?end,
+                "a standby connection has closed"
+            );
             client.upgrade().inspect(|transport| transport.endpoints.withdraw_standby());
             rejections = if end == End::Rejected { rejections + 1 } else { 0 };
             match end {

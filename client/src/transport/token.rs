@@ -46,7 +46,7 @@ impl TokenSource {
         let token = token.trim_start_matches('\u{feff}').trim();
         if let Some((at, wrong)) = token.chars().enumerate().find(|(_, c)| !matches!(c, ' '..='~')) {
             let what = if wrong == '\n' { "a line break".to_owned() } else { format!("U+{:04X}", u32::from(wrong)) };
-            return Err(format!("a token is one line of ASCII, but character {} of this one is {what}", at + 1));
+            return Err(format!("a token must be one line of ASCII, but character {} is {what}", at + 1));
         }
         let mut header = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|error| error.to_string())?;
         header.set_sensitive(true);
@@ -101,7 +101,11 @@ impl Token {
         let header = match (read.unwrap_or_else(|error| Err(error.to_string())), &*newest) {
             (Ok(header), _) => header,
             (Err(error), Some((last, _))) => {
-                tracing::warn!(target: "tenure_client::token", error, "there is no new token; going on with the last one");
+                tracing::warn!(
+                    target: "tenure_client::token",
+                    error,
+                    "cannot reload the token; using the previous one"
+                );
                 last.clone()
             }
             (Err(error), None) => {

@@ -1,4 +1,4 @@
-//! A service of which several instances run, and only the leader writes a report. docs/example-service.md explains it.
+//! A service with several instances, of which only the leader writes a report. See docs/example-service.md.
 
 mod http;
 mod report;

@@ -24,31 +24,30 @@ use crate::{
     raw::{hedging::Urgency, renew::RenewStream},
 };
 
-/// The reason why a lease is not held any more.
+/// The reason why a lease is no longer held.
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub enum LostReason {
-    /// No renewal succeeded in time. Carries the last error, if there was one. Whether the cluster has ended the hold
-    /// is not known.
+    /// No renewal succeeded in time. This contains the last error, if any. The lease may or may not have expired in the
+    /// cluster yet.
     NotRenewed(Option<Box<Error>>),
-    /// The cluster said that the hold has ended. Somebody else may have been granted the lease already, unless the
-    /// reason is [`EndReason::Preempted`]: such a hold lasts until it is released, or until its deadline.
+    /// The cluster reported that ownership has ended. Another client may already hold the lease, unless the reason is
+    /// [`EndReason::Preempted`]. A preempted holder keeps the lease until it releases it or its deadline passes.
     Ended {
-        /// The reason that the cluster gave.
+        /// The reason that the cluster reported.
         reason: EndReason,
     },
     /// This process called [`Lease::release`](crate::Lease::release).
     Released,
-    /// This process dropped the handle. The cluster ends the hold when it runs out.
+    /// This process dropped the handle. The lease is left to expire.
     Dropped,
-    /// The elected leader was asked to yield, and [`LeaderElection::run`](crate::LeaderElection::run) has stopped its
-    /// work and resigned.
+    /// The leader was asked to yield, so [`LeaderElection::run`](crate::LeaderElection::run) stopped its work and
+    /// resigned.
     Yielded,
     #[doc(hidden)]
     #[deprecated(note = "`Leadership::proclaim` keeps its token, so this never happens")]
     Superseded,
-    /// The leader's [health check](crate::ElectionBuilder::health_check) has failed, so it has stopped its work and
-    /// resigned.
+    /// The leader's [health check](crate::ElectionBuilder::health_check) failed, so it stopped its work and resigned.
     Unhealthy,
 }
 
@@ -72,7 +71,7 @@ impl fmt::Display for LostReason {
             Self::Released => f.write_str("it was released"),
             Self::Dropped => f.write_str("its guard was dropped"),
             Self::Yielded => f.write_str("it was asked to yield, and has stepped down"),
-            Self::Unhealthy => f.write_str("its health check has failed, and it has stepped down"),
+            Self::Unhealthy => f.write_str("its health check failed, and it has stepped down"),
             #[allow(deprecated, reason = "programs of the first release match on it")]
             Self::Superseded => f.write_str("it was superseded"),
         }

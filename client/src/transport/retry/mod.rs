@@ -338,7 +338,7 @@ impl Retry {
         if backoff >= self.remaining() {
             return Err(self.give_up(failure));
         }
-        tracing::debug!(target: "tenure_client::retry", error = %failure, ?backoff, "trying again");
+        tracing::debug!(target: "tenure_client::retry", error = %failure, ?backoff, "retrying");
         Ok((backoff, failure))
     }
 
@@ -489,8 +489,8 @@ impl Retry {
         let unsent = !self.sent.may_have_been_seen();
         let endpoint = self.address();
         let message = match self.transport.endpoints.unknown_name_in(&endpoint) {
-            _ if !unsent => format!("no answer within {after:?}"),
-            Some(host) => format!("cannot connect within {after:?}: the name server has not answered for {host}"),
+            _ if !unsent => format!("no response within {after:?}"),
+            Some(host) => format!("cannot connect within {after:?}: the name server has not responded for {host}"),
             None => format!("cannot connect within {after:?}"),
         };
         let mut failure = Failure::new(self.call.text.clone(), endpoint, Code::DeadlineExceeded, message);
@@ -525,7 +525,7 @@ impl Retry {
 
 /// Returns the next message of a stream; the end of the stream is an error.
 pub(crate) async fn next_message<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
-    stream.message().await?.ok_or_else(|| Status::unknown("the stream ended without an answer"))
+    stream.message().await?.ok_or_else(|| Status::unknown("the stream ended without a response"))
 }
 
 #[cfg(test)]

@@ -42,12 +42,13 @@ use crate::base::{
 /// its length comes first.
 const TLS_ALERT: u8 = 0x15;
 
-/// The files for encrypted connections, all in PEM. [`ClientBuilder::tls`](crate::ClientBuilder::tls) takes them.
+/// The TLS settings for [`ClientBuilder::tls`](crate::ClientBuilder::tls). All files must be in PEM format.
 ///
-/// The files are read for each new connection, so that replaced ones are used without a restart. Connections that are
-/// open go on. While the files cannot be used, as when only one of a pair is replaced, the last good ones count.
+/// The files are reloaded for each new connection, so you can replace them without a restart. Open connections are not
+/// affected. While the files are invalid, for example because the certificate has been replaced but its key has not,
+/// the client uses the last valid ones.
 #[derive(Clone)]
-#[must_use = "the files are used when a builder gets them"]
+#[must_use = "TLS settings have no effect until you pass them to `ClientBuilder::tls`"]
 pub struct Tls {
     ca_file: PemSource,
     /// The certificate of this client, and its key.
@@ -76,7 +77,7 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Names the file with the certificates of the authorities that may sign the certificates of servers.
+    /// Creates TLS settings that verify server certificates against the CA certificates in this file.
     pub fn new(ca_file: impl Into<PathBuf>) -> Self {
         Self { ca_file: PemSource::file(ca_file.into()), identity: None, server_id: None, last_good: None }
     }
@@ -92,8 +93,8 @@ impl Tls {
     }
 
     setters! {
-        /// Names the certificate that this client shows to servers, and the key that belongs to it. Authorities between
-        /// it and those that servers know follow it in the same file. Default: none.
+        /// Sets the client certificate and its private key. Any intermediate CA certificates must follow the client
+        /// certificate in the same file. Default: none.
         certificate(cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) =>
             identity = Some((PemSource::file(cert_file.into()), PemSource::file(key_file.into())));
         /// Like [`certificate`](Self::certificate), but takes the certificate and the key themselves. To replace them,
@@ -102,8 +103,9 @@ impl Tls {
             PemSource::memory("the given certificate", cert.as_ref()),
             PemSource::memory("the given key", key.as_ref()),
         ));
-        /// Recognises servers by the SPIFFE id in their certificates, and not by their host names. An id that ends in
-        /// `*`, such as `spiffe://example.org/tenure/*`, stands for all that begin like it. Default: host names count.
+        /// Verifies servers by the SPIFFE id in their certificates instead of by host name. An id that ends in `*`,
+        /// such as `spiffe://example.org/tenure/*`, matches all ids with that prefix. Default: servers are verified by
+        /// host name.
         server_id(id: impl Into<String>) => server_id = Some(id.into());
     }
 
@@ -126,7 +128,11 @@ impl Tls {
         match self.load(Some(&last_good)) {
             Ok(loaded) => *last_good = loaded,
             Err(error) => {
-                tracing::warn!(target: "tenure_client::tls", error, "the files for TLS cannot be used; going on with the last good ones")
+                tracing::warn!(
+                    target: "tenure_client::tls",
+                    error,
+                    "cannot reload the TLS files; using the last valid ones"
+                )
             }
         }
         Ok(Arc::clone(&last_good.config))
@@ -155,7 +161,7 @@ impl Tls {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(ca.certificates()?);
         if roots.is_empty() {
-            return Err(format!("{} has no certificate of an authority", self.ca_file.name.display()));
+            return Err(format!("{} has no CA certificate", self.ca_file.name.display()));
         }
         let mut provider = rustls::crypto::aws_lc_rs::default_provider();
         // A hello has a key for the first classical group beside the post-quantum one. That of X25519 is a part of the
@@ -177,7 +183,7 @@ impl Tls {
                 builder.with_client_auth_cert(cert.certificates()?, key.private_key()?).map_err(|error| {
                     let (cert, key) = (cert.path.display(), key.path.display());
                     match error {
-                        rustls::Error::InconsistentKeys(_) => format!("{cert} and {key} do not belong together"),
+                        rustls::Error::InconsistentKeys(_) => format!("{cert} and {key} do not match"),
                         other => format!("{cert} and {key} cannot be used: {other}"),
                     }
                 })?
@@ -192,7 +198,7 @@ impl Tls {
     /// Encrypts a connection. The certificate of the server must be for `host`, which is a name or an address.
     pub(crate) async fn encrypt(&self, stream: TcpStream, host: &str) -> io::Result<Connection> {
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| io::Error::other(format!("no certificate can be for the host {host:?}")))?;
+            .map_err(|_| io::Error::other(format!("the host {host:?} is not a valid TLS server name")))?;
         let files = self.clone();
         let config = tokio::task::spawn_blocking(move || files.newest()).await?.map_err(io::Error::other)?;
         match TlsConnector::from(config).connect(name, stream).await {
@@ -220,7 +226,7 @@ impl Tls {
             Some(rustls::Error::InvalidCertificate(certificate)) => certificate,
             Some(rustls::Error::General(why)) => return why.clone(),
             Some(rustls::Error::InvalidMessage(_)) => {
-                return format!("{WITHOUT_TLS}: connect without it, or ask the operator to switch it on");
+                return format!("{WITHOUT_TLS}: connect without it, or ask the operator to enable it");
             }
             Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
                 return format!("this port does not speak gRPC: {PORT_ADVICE}");
@@ -233,7 +239,7 @@ impl Tls {
         match certificate {
             // An authority that was made anew has the same name and another key, which is a bad signature.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-                format!("{CERTIFICATE_IS_NOT} signed by an authority in {}", self.ca_file.name.display())
+                format!("{CERTIFICATE_IS_NOT} signed by a CA in {}", self.ca_file.name.display())
             }
             CertificateError::NotValidForNameContext { presented, .. } if !presented.is_empty() => {
                 // The names come as `DnsName("a.example")` and `IpAddress(10.0.0.1)`.
@@ -247,15 +253,15 @@ impl Tls {
                 format!("{CERTIFICATE_IS_NOT} for {host}")
             }
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-                "the server's certificate has expired, if the clock of this machine is right".into()
+                "the server's certificate has expired, if this machine's clock is correct".into()
             }
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-                format!("{CERTIFICATE_IS_NOT} valid yet, if the clock of this machine is right")
+                format!("{CERTIFICATE_IS_NOT} valid yet, if this machine's clock is correct")
             }
             CertificateError::Other(other)
                 if matches!(other.0.downcast_ref(), Some(webpki::Error::NameConstraintViolation)) =>
             {
-                "the name constraints of an authority do not allow the server's certificate; constraints on URIs cannot \
+                "the name constraints of a CA do not allow the server's certificate; constraints on URIs cannot \
                  be checked, and allow nothing"
                     .into()
             }
@@ -317,8 +323,7 @@ impl Connection {
             },
         };
         // The call goes on for all its time, because the certificate may be about to be renewed.
-        let why =
-            if self.offers_grpc { why } else { format!("{why}; if this is the port for replicas, {PORT_ADVICE}") };
+        let why = if self.offers_grpc { why } else { format!("{why}; if this is the peer port, {PORT_ADVICE}") };
         Some(io::Error::new(io::ErrorKind::ConnectionRefused, why))
     }
 }

@@ -55,7 +55,7 @@ impl ServerCertVerifier for ServerId {
             ([id], Some(beginning)) if id.starts_with(beginning) => Ok(ServerCertVerified::assertion()),
             ([id], None) if *id == self.pattern => Ok(ServerCertVerified::assertion()),
             _ => Err(Error::General(format!(
-                "the server's certificate {OTHER_SERVER_ID} {}, and has {ids:?}",
+                "the server's certificate {OTHER_SERVER_ID} {}, but has {ids:?}",
                 self.pattern
             ))),
         }

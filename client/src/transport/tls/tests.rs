@@ -119,7 +119,7 @@ async fn failed_handshake_says_what_is_wrong() {
     expired.not_after = rcgen::date_time_ymd(2000, 1, 1);
     let tls = Tls::new(ours.file("ca.pem"));
     for (authority, params, why) in [
-        (&other, certificate_for("127.0.0.1"), "is not signed by an authority in"),
+        (&other, certificate_for("127.0.0.1"), "is not signed by a CA in"),
         (&ours, certificate_for("a.example"), "is not for 127.0.0.1, but for a.example"),
         (&ours, expired, "has expired"),
     ] {
@@ -154,10 +154,10 @@ async fn server_without_a_host_name_is_known_by_its_one_spiffe_id_and_its_author
     assert_eq!(handshake(&ours, &[id], id).await, Ok(()));
     assert_eq!(handshake(&ours, &[id], "spiffe://a.org/tenure/*").await, Ok(()));
     for (authority, ids, pattern, why) in [
-        (&other, &[id][..], id, "is not signed by an authority in"),
-        (&ours, &["spiffe://a.org/tenure/12"], id, "must have the one SPIFFE id"),
-        (&ours, &["spiffe://a.org/web"], "spiffe://a.org/tenure/*", "must have the one SPIFFE id"),
-        (&ours, &[id, "spiffe://a.org/web"], id, "must have the one SPIFFE id"),
+        (&other, &[id][..], id, "is not signed by a CA in"),
+        (&ours, &["spiffe://a.org/tenure/12"], id, "must have exactly one SPIFFE id, matching"),
+        (&ours, &["spiffe://a.org/web"], "spiffe://a.org/tenure/*", "must have exactly one SPIFFE id, matching"),
+        (&ours, &[id, "spiffe://a.org/web"], id, "must have exactly one SPIFFE id, matching"),
         (&ours, &[id], "spiffe://a.org*", "must be a SPIFFE id"),
     ] {
         let error = handshake(authority, ids, pattern).await.unwrap_err();
@@ -329,7 +329,7 @@ fn builder_names_the_file_that_is_wrong() {
         (Tls::new(file("none.pem")), "none.pem: No such file"),
         (Tls::new(file("a.key")), "a.key has no certificate"),
         (Tls::new(file("ca.pem")).certificate(file("a.pem"), file("ca.pem")), "ca.pem has no private key"),
-        (Tls::new(file("ca.pem")).certificate(file("a.pem"), file("b.key")), "b.key do not belong together"),
+        (Tls::new(file("ca.pem")).certificate(file("a.pem"), file("b.key")), "b.key do not match"),
     ] {
         let error = build(tls).unwrap_err();
         assert!(matches!(error, Error::Misuse(_)) && error.to_string().contains(why), "{error}");
