@@ -228,7 +228,7 @@ mod tests {
         failure.earlier = ["b:1", "c:1"].map(|at| (at.into(), "cannot connect".into())).into();
         for kind in [Error::NotApplied, Error::OutcomeUnknown] {
             let (first, lines) = Failed::Client(kind(Box::new(failure.clone()))).lines();
-            assert!(first.starts_with("no majority") && first.ends_with("[NO_RAFT_LEADER]"), "{first}");
+            assert!(first.starts_with("no quorum") && first.ends_with("[NO_RAFT_LEADER]"), "{first}");
             assert!("error: ".len() + first.len() <= 100, "{first}");
             assert!(lines[0].starts_with("get default/job at a:1: advice"), "{lines:?}");
             assert_eq!(lines[1], "b:1, c:1: cannot connect");

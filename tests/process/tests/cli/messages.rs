@@ -105,7 +105,7 @@ async fn missing_majority_is_the_first_thing_that_an_error_says() -> anyhow::Res
     cluster.replica(3)?.kill()?;
     let failed = run(&cluster, &["list"]).await?.exited(3)?.err;
     let error = failed.split_once("error: ").context("an error")?.1;
-    ensure!(error.starts_with("no majority") && !error.contains("check that the cluster is up"), "{failed}");
+    ensure!(error.starts_with("no quorum") && !error.contains("check that the cluster is up"), "{failed}");
     ensure!(error.contains("--stale") && error.contains("tenure cluster health"), "{failed}");
     run(&cluster, &["list", "--stale"]).await?.exited(0)?;
     cluster.passed()

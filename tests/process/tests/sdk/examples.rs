@@ -49,7 +49,7 @@ fn every_example_is_run_here_and_short() -> anyhow::Result<()> {
 async fn late_writes_of_the_fencing_examples_are_refused() -> anyhow::Result<()> {
     let cluster = Cluster::one("examples-fencing").await?;
     let text = output(start(&cluster, "fencing", &[])?).await?;
-    ensure!(text.contains("refused: token ") && text.trim_end().ends_with("says: by the second"), "{text}");
+    ensure!(text.contains("rejected: token ") && text.trim_end().ends_with("says: by the second"), "{text}");
 
     let database = cluster.dir().join("report.sqlite");
     let run = || start(&cluster, "fencing_sqlite", &[database.to_str().unwrap_or_default()]);

@@ -10,6 +10,7 @@ mod elections;
 mod examples;
 mod first_release;
 mod guard_registration;
+mod handovers;
 mod in_doubt;
 mod leases;
 mod liveness;
