@@ -141,7 +141,7 @@ fn outage(error: &Error) -> Option<(&'static str, Vec<String>)> {
     let mut lines = vec![last.to_string()];
     if !same.is_empty() {
         let endpoints: Vec<_> = same.into_iter().map(|(endpoint, _)| endpoint).collect();
-        lines.push(format!("the same at {}", endpoints.join(", ")));
+        lines.push(format!("same error at {}", endpoints.join(", ")));
     }
     lines.extend(by_message(&others));
     Some((summary, lines))

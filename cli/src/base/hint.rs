@@ -477,7 +477,7 @@ mod tests {
         let mut failure = errors("UNKNOWN_CALL", "")[0].failure().clone();
         (failure.code, failure.cause) = (Code::Unimplemented, None);
         let hints = hints(&Error::Misuse(Box::new(failure)), &commands()[0].1).join("\n");
-        assert!(hints.contains("upgrade all replicas") && !hints.contains("port"), "{hints}");
+        assert!(hints.contains("upgrade all replicas") && !hints.contains(" port"), "{hints}");
     }
 
     #[test]
