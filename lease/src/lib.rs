@@ -4,45 +4,36 @@
 //! therefore give the same table on every replica, whenever they are applied or replayed. Time is data: every entry
 //! carries a stamp ([`LeaseTime`]).
 //!
-//! Start at [`LeaseTable::apply`]. [`Command`] lists what a client can request, and [`Outcome`] lists the answers.
+//! Start at [`LeaseTable::apply`]. [`Command`] lists what a client can request, and [`Outcome`] lists the responses.
 
-mod account;
+// ARCHITECTURE.md describes the layers below, and the order in which to read them.
 #[doc(hidden)]
+#[macro_use]
 pub mod bugs;
-mod command;
-#[doc(hidden)]
-pub mod engine;
-mod event;
-mod key;
-mod leases;
-mod outcome;
-mod published;
-mod record;
-mod released;
-mod selector;
+mod commands;
+mod core;
+mod extensions;
+mod index;
+mod jobs;
+mod shards;
 mod snapshot;
-mod standing;
+mod store;
 mod table;
-mod terms;
-mod time;
-mod work;
+mod types;
 
-pub use command::{
-    Acquire, Attachment, Command, Delete, Detach, Entry, HoldChange, Limits, Put, PutHold, Quota, Quotas, RaftLeaderId,
-    Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender, SessionId, SetData, WaiterId,
-};
-pub use event::{Applied, Event, EventKind, Notice, NoticeKind};
-pub use key::{InvalidName, Labels, LeaseKey, check_annotations, check_labels, quoted, split_sublease};
-pub use leases::{LeaseRef, Leases};
-pub use outcome::{EndReason, Lost, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
-pub use record::{Hold, HoldFacts, Lease, LeaseState, QueuePlace};
-pub use released::Options;
-pub use selector::{InvalidSelector, Selector};
+pub use index::tail::Compacted;
 pub use snapshot::{Frozen, RestoreError};
-pub use standing::{SHARED_HOLDER, Standing};
-pub use table::{COUNTER_END, Compacted, Counts, LeaseTable, QUARANTINE_HOLDER, Quarantined, Scope, Totals, Usage};
-pub use terms::{MAX_SHARDS, Share, Terms};
-pub use time::{LeaseTime, MAX_AHEAD_MS, UnixMillis};
+pub use table::{LeaseRef, LeaseTable, Leases, Quarantined};
+#[doc(hidden)]
+pub use types::engine;
+pub use types::{
+    Acquire, Applied, Attachment, COUNTER_END, Command, Counts, Delete, Detach, EndReason, Entry, Event, EventKind,
+    Hold, HoldChange, HoldFacts, InvalidName, InvalidSelector, Labels, Lease, LeaseKey, LeaseState, LeaseTime, Limits,
+    Lost, MAX_AHEAD_MS, MAX_SHARDS, Notice, NoticeKind, Options, Outcome, Put, PutHold, QUARANTINE_HOLDER, QueuePlace,
+    Quota, QuotaKind, QuotaScope, Quotas, RaftLeaderId, Refusal, Release, ReleaseBy, ReleaseOutcome, Renew, RenewItem,
+    RenewResult, Replace, Revoke, SHARED_HOLDER, Scope, Selector, Sender, SessionId, SetData, Share, Standing, Terms,
+    Totals, UnixMillis, Usage, WaiterId, check_annotations, check_labels, quoted, split_sublease,
+};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -13,19 +13,17 @@ use std::{
 };
 
 use crate::{
-    LeaseTable, LeaseTime, Limits, SessionId,
-    table::{
-        Queue,
-        deleted_pauses::DeletedPause,
-        index::{
-            ended::FrozenEnded,
-            slots::{Slot, Slots},
-            tail::Tail,
-            troubles::Troubles,
-        },
-        requests::Digest,
-        sessions::Session,
+    index::{
+        ended::FrozenEnded,
+        queue::Queue,
+        session::Session,
+        slots::{Slot, Slots},
+        tail::Tail,
     },
+    jobs::DeletedPause,
+    shards::GroupHealth,
+    table::LeaseTable,
+    types::{LeaseTime, Limits, SessionId, digest::Digest},
 };
 
 /// The format of tables without principals. The first release reads no other.
@@ -38,7 +36,7 @@ const FORMAT_WITHOUT_VERSION: u32 = 3;
 const FORMAT_WITHOUT_NUMBERS: u32 = 4;
 /// The format of tables that tell numbered requests from others, and have subleases, yields, shards and runs.
 const FORMAT_WITH_TERMS: u32 = 5;
-/// The format of tables that have results, job records and the troubles of groups.
+/// The format of tables that have results, job records and the health of groups.
 const FORMAT_WITH_WORK: u32 = 6;
 /// The format of tables whose jobs have accounts.
 const FORMAT_WITH_ACCOUNTS: u32 = 7;
@@ -55,18 +53,6 @@ const END: u32 = 0x454e_4454;
 /// They stop reading at that mark, and their snapshots end there. So do those of a table that follows their rules.
 const ADDITIONS: u8 = 1;
 
-/// Returns the format of a table that knows its cluster version.
-const fn format_of(version: u32) -> u32 {
-    match version {
-        ..7 => FORMAT_WITHOUT_NUMBERS,
-        7 => FORMAT_WITH_TERMS,
-        8 => FORMAT_WITH_WORK,
-        9 => FORMAT_WITH_ACCOUNTS,
-        10 => FORMAT_WITH_RELAXED_JOBS,
-        11.. => FORMAT,
-    }
-}
-
 /// A table at one revision. [`LeaseTable::freeze`] makes it cheaply; writing it is slow and meant for another thread.
 #[derive(Debug)]
 pub struct Frozen {
@@ -81,7 +67,7 @@ pub struct Frozen {
     limits: Limits,
     slots: Slots,
     queues: BTreeMap<Slot, Arc<Queue>>,
-    troubles: BTreeMap<Slot, Arc<Troubles>>,
+    health: BTreeMap<Slot, Arc<GroupHealth>>,
     deleted_pauses: Vec<DeletedPause>,
     /// The sessions without their waiters, which are in `queues`.
     sessions: Vec<(SessionId, Session)>,
@@ -145,30 +131,29 @@ impl LeaseTable {
     /// because the copy shares its memory with the table until a lease changes.
     #[must_use]
     pub fn freeze(&self) -> Frozen {
+        let store = &self.store;
+        let format = match store.rules.snapshot_format {
+            Some(format) => format,
+            None if store.has_attachments => FORMAT_WITHOUT_VERSION,
+            None if store.has_principals => FORMAT_WITHOUT_ATTACHMENTS,
+            None => FORMAT_WITHOUT_PRINCIPALS,
+        };
+        let without_waiters = |session: &Session| Session { waiters: BTreeMap::new(), ..*session };
         Frozen {
-            format: match (self.has_attachments, self.has_principals) {
-                _ if self.version != 0 => format_of(self.version),
-                (true, _) => FORMAT_WITHOUT_VERSION,
-                (false, true) => FORMAT_WITHOUT_ATTACHMENTS,
-                (false, false) => FORMAT_WITHOUT_PRINCIPALS,
-            },
-            version: self.version,
-            first_rules: self.follows_first_rules(),
-            bootstrapped: self.bootstrapped,
-            clock: self.clock,
-            counter: self.counter,
-            limits: self.limits,
-            slots: self.slots.share(),
-            queues: self.queues.clone(),
-            troubles: self.troubles.clone(),
-            deleted_pauses: self.deleted_pauses.clone(),
-            sessions: self
-                .sessions
-                .iter()
-                .map(|(id, session)| (*id, Session { waiters: BTreeMap::new(), ..*session }))
-                .collect(),
-            ended: self.ended.freeze(),
-            tail: self.tail.clone(),
+            format,
+            version: store.rules.version,
+            first_rules: store.follows_first_rules(),
+            bootstrapped: store.bootstrapped,
+            clock: store.clock,
+            counter: store.counter,
+            limits: store.limits,
+            slots: store.slots.share(),
+            queues: store.queues().clone(),
+            health: self.extensions.shards.freeze(),
+            deleted_pauses: self.extensions.jobs.freeze(),
+            sessions: store.sessions().iter().map(|(id, session)| (*id, without_waiters(session))).collect(),
+            ended: store.ended.freeze(),
+            tail: store.tail.clone(),
         }
     }
 
@@ -183,7 +168,7 @@ impl LeaseTable {
     #[doc(hidden)]
     #[must_use]
     pub fn has_comparable_hash(&self) -> bool {
-        self.ended.knows_all_namespaces()
+        self.store.ended.knows_all_namespaces()
     }
 
     /// Reads a table that [`Frozen::write_to`] wrote. It never panics, whatever the bytes are, and allocates no more

@@ -8,27 +8,31 @@ use std::{
 
 use super::{
     ADDITIONS, END, FORMAT, FORMAT_WITH_RELAXED_JOBS, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS,
-    FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, RestoreError, format_of,
+    FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, RestoreError,
     reader::{Reader, Result, check},
     work::Stored,
 };
 use crate::{
-    Attachment, Event, EventKind, Hold, HoldFacts, Lease, LeaseState, LeaseTable, LeaseTime, Limits, SessionId, Share,
-    Terms, WaiterId,
-    engine::{EventView, LeaseView},
-    table::{
-        Bid, COUNTER_END, Presence, Waiter,
+    core::handover,
+    extensions::Extensions,
+    index::{
         attachments::Attached,
-        index::{
-            ended::Ended,
-            numbered::{Floor, queue_of},
-            past::{Past, PastHold},
-            slots::{Claim, Cold, Hot, Mark, RECENT_HOLDS, Rare, Retention, Slot},
-            tail::{MAX_EVENTS, Tail},
-            troubles::Troubles,
-        },
-        requests::{NO_NAMESPACE, NamespaceKey, Numbered, RequestKey, uid},
-        sessions::Session,
+        numbered::{Floor, queue_of},
+        past::{Past, PastHold},
+        queue::{Presence, Waiter},
+        request::{Ended, RequestId, RequestOptions},
+        session::Session,
+        slots::{Claim, Cold, Extra, HoldKind, Hot, RECENT_HOLDS, Retention, Slot},
+        tail::{MAX_EVENTS, Tail},
+    },
+    shards::GroupHealth,
+    store::{Rules, Store},
+    table::LeaseTable,
+    types::{
+        Attachment, COUNTER_END, Event, EventKind, Hold, HoldFacts, Lease, LeaseState, LeaseTime, Limits, SessionId,
+        Share, Terms, WaiterId,
+        digest::{NO_NAMESPACE, NamespaceKey, Numbered, uid},
+        engine::{EndReason, EventView, LeaseView},
     },
 };
 
@@ -39,101 +43,105 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
         return Err(RestoreError::Version(r.format, FORMAT));
     }
     let mut table = LeaseTable::new();
-    table.has_principals = r.format != FORMAT_WITHOUT_PRINCIPALS;
-    table.has_attachments = r.format >= FORMAT_WITHOUT_VERSION;
+    let LeaseTable { store, extensions, .. } = &mut table;
+    store.has_principals = r.format != FORMAT_WITHOUT_PRINCIPALS;
+    store.has_attachments = r.format >= FORMAT_WITHOUT_VERSION;
     if r.format >= FORMAT_WITHOUT_NUMBERS {
-        table.version = r.u32()?;
-        check(table.version != 0, "the cluster version is missing")?;
-        check(r.format <= format_of(table.version), "the cluster version is older than the format")?;
+        store.rules = Rules::of(r.u32()?);
+        let newest = store.rules.snapshot_format.ok_or(RestoreError::Damaged("the cluster version is missing"))?;
+        check(r.format <= newest, "the cluster version is older than the format")?;
     }
-    table.bootstrapped = r.flag()?;
-    table.clock = LeaseTime(r.u64()?);
-    table.counter = r.u64()?;
-    check(table.counter < COUNTER_END, "the counter is beyond 2^53")?;
-    table.limits = Limits { leases_per_namespace: r.u64()?, waiters_per_lease: r.u32()? };
+    store.bootstrapped = r.flag()?;
+    store.clock = LeaseTime(r.u64()?);
+    store.counter = r.u64()?;
+    check(store.counter < COUNTER_END, "the counter is beyond 2^53")?;
+    store.limits = Limits { leases_per_namespace: r.u64()?, waiters_per_lease: r.u32()? };
 
-    sessions(&mut r, &mut table)?;
-    leases(&mut r, &mut table)?;
+    sessions(&mut r, store)?;
+    leases(&mut r, store, extensions)?;
     if r.format >= FORMAT_WITH_RELAXED_JOBS {
-        table.deleted_pauses = Stored::read(&mut r)?;
+        extensions.jobs.restore(Stored::read(&mut r)?);
     }
     check(
-        table.sessions.values().all(|session| !session.lapsed || !session.waiters.is_empty()),
+        store.sessions().values().all(|session| !session.lapsed || !session.waiters.is_empty()),
         "a lapsed session has no waiters",
     )?;
-    let (mut last, mut all_ended) = (LeaseTime(0), Vec::new());
+    let mut last = LeaseTime(0);
+    let mut all_ended = Vec::new();
     for _ in 0..r.u64()? {
-        let ended = r.ended(&table)?;
-        check(last <= ended.ended_at && ended.ended_at <= table.clock, "ended requests are out of order")?;
+        let ended = r.ended(store)?;
+        check(last <= ended.ended_at && ended.ended_at <= store.clock, "ended requests are out of order")?;
         last = ended.ended_at;
-        check(!table.is_live(&ended), "an ended request is live")?;
+        check(!store.is_live(&ended), "an ended request is live")?;
         all_ended.push(ended);
     }
     if r.format >= FORMAT_WITH_TERMS {
-        r.numbered_state(&mut table)?;
+        r.numbered_state(store)?;
     }
-    table.tail = r.tail(table.counter)?;
+    store.tail = r.tail(store.counter)?;
     check(r.u32()? == END, "the end mark is missing")?;
-    table.first_rules = !r.additions(&mut all_ended)?;
-    if !table.follows_first_rules() {
-        table.tail.bound_bytes();
+    store.first_rules = !r.additions(&mut all_ended)?;
+    if !store.follows_first_rules() {
+        store.tail.bound_bytes();
     }
-    table.shared_parts = r.shared_parts;
+    store.shared_parts = r.shared_parts;
     for ended in all_ended {
-        check(table.ended.remember(ended), "an ended request appears twice")?;
+        check(store.ended.remember(ended), "an ended request appears twice")?;
     }
-    check_uniqueness(&table)?;
-    check(table.are_placeholders_used(), "a placeholder has no subleases")?;
-    for slot in table.queues.keys().copied().collect::<Vec<_>>() {
-        table.arm_settling(slot);
+    check_uniqueness(store)?;
+    check(extensions.are_placeholders_used(store), "a placeholder has no subleases")?;
+    for slot in store.queues().keys().copied().collect::<Vec<_>>() {
+        handover::schedule(store, extensions, slot);
     }
-    if crate::bug!("bug_tokens_reset") {
-        // The counter is derived from the leases that exist, not from all changes that were made (etcd#17780: the
-        // revision went back after a crash).
-        table.counter =
-            table.slots.iter().map(|(_, hot, cold)| hot.renew_revision.max(cold.revision)).max().unwrap_or(0);
+    // The counter is derived from the leases that exist, not from all changes that were made (etcd#17780: the revision
+    // went back after a crash).
+    if bug!("bug_tokens_reset") {
+        store.counter =
+            store.slots.iter().map(|(_, hot, cold)| hot.renew_revision.max(cold.revision)).max().unwrap_or(0);
     }
     Ok(table)
 }
 
-fn sessions(r: &mut Reader<'_>, table: &mut LeaseTable) -> Result<()> {
+fn sessions(r: &mut Reader<'_>, store: &mut Store) -> Result<()> {
     let mut before = None;
     for _ in 0..r.u64()? {
         let id = r.u64()?;
         check(before < Some(id), "sessions are out of order")?;
         before = Some(id);
-        let session = Session { last: r.past(table.clock)?, lapsed: r.flag()?, ..Session::default() };
-        table.insert_session(SessionId(id), session);
+        let session = Session { last: r.past(store.clock)?, lapsed: r.flag()?, ..Session::default() };
+        store.insert_session(SessionId(id), session);
     }
     Ok(())
 }
 
-fn leases(r: &mut Reader<'_>, table: &mut LeaseTable) -> Result<()> {
-    let mut troubles = Vec::new();
+fn leases(r: &mut Reader<'_>, store: &mut Store, extensions: &mut Extensions) -> Result<()> {
+    let mut groups = Vec::new();
     let mut before: Option<(Arc<str>, Arc<str>)> = None;
     for _ in 0..r.u64()? {
-        let (hot, cold) = r.slot(table)?;
+        let (hot, cold) = r.slot(store)?;
         let key = Some((cold.namespace.clone(), cold.name.clone()));
         check(before < key, "leases are out of order")?;
         before = key;
-        let slot = r.queue(table, hot, cold)?;
+        let slot = r.queue(store, extensions, hot, cold)?;
         if hot.is_placeholder() {
-            troubles.extend(r.of_work::<Option<Troubles>>()?.map(|stored| (slot, stored)));
+            groups.extend(r.of_work::<Option<GroupHealth>>()?.map(|stored| (slot, stored)));
         }
     }
-    check(
-        troubles.iter().all(|(group, stored)| table.restore_troubles(*group, stored)),
-        "troubles do not fit their group",
-    )
+    for (group, stored) in groups {
+        let fits = extensions.shards.restore_health(store, group, &stored);
+        check(fits, "the failures of a group do not fit its shards and workers")?;
+        handover::schedule(store, extensions, group);
+    }
+    Ok(())
 }
 
 /// Checks what only the whole table shows: that everything which must be unique is unique. Duplicates would be mistaken
 /// for one another later.
-fn check_uniqueness(table: &LeaseTable) -> Result<()> {
-    let leases = || table.slots.iter().map(|(_, hot, cold)| (hot, cold));
+fn check_uniqueness(store: &Store) -> Result<()> {
+    let leases = || store.slots.iter().map(|(_, hot, cold)| (hot, cold));
     check(are_distinct(leases().map(|(_, cold)| cold.create_revision)), "two leases were created by one change")?;
     check(
-        are_distinct(table.queues.values().flat_map(|queue| queue.iter().map(|(id, _)| *id))),
+        are_distinct(store.queues().values().flat_map(|queue| queue.iter().map(|(id, _)| id))),
         "a waiter appears twice",
     )?;
     let held = || leases().filter(|(hot, _)| hot.held).map(|(_, cold)| cold);
@@ -142,10 +150,10 @@ fn check_uniqueness(table: &LeaseTable) -> Result<()> {
         !leases().any(|(hot, _)| hot.is_placeholder()) || are_distinct(tokens()),
         "a placeholder has the token of another hold",
     )?;
-    check(are_distinct(held().map(|cold| cold.request)), "a request holds two leases")?;
-    let has_ended = |cold: &Cold| table.ended.by_request(NamespaceKey::of(&cold.namespace), cold.request).is_some();
+    check(are_distinct(held().map(|cold| cold.request.key)), "a request holds two leases")?;
+    let has_ended = |cold: &Cold| store.ended.by_request(NamespaceKey::of(&cold.namespace), cold.request.key).is_some();
     check(
-        held().all(|cold| !table.is_waiting(cold.request) && !has_ended(cold)),
+        held().all(|cold| store.waiting(cold.request.key).is_none() && !has_ended(cold)),
         "a request that holds a lease also waits or has ended",
     )
 }
@@ -157,8 +165,8 @@ fn are_distinct<T: Ord>(all: impl Iterator<Item = T>) -> bool {
 }
 
 impl Reader<'_> {
-    fn slot(&mut self, table: &LeaseTable) -> Result<(Hot, Cold)> {
-        let counter = table.counter;
+    fn slot(&mut self, store: &Store) -> Result<(Hot, Cold)> {
+        let counter = store.counter;
         let namespace = self.shared_text()?;
         let name = self.text()?;
         let mut hot = Hot::default();
@@ -172,16 +180,14 @@ impl Reader<'_> {
             revision: self.revision(counter)?,
             transitions: self.u64()?,
             retention: Retention::new(self.optional(Self::u64)?),
-            idle_since: self.past(table.clock)?,
+            idle_since: self.past(store.clock)?,
             owner: self.principal()?,
             holder: self.optional(Self::text)?,
             holder_data: self.bytes()?.into(),
             data_sequence: self.data_sequence()?,
             acquire_time: self.wall()?,
-            request: RequestKey::default(),
-            fingerprint: 0,
-            numbered: None,
-            rare: None,
+            request: RequestId::default(),
+            extra: None,
             past: None,
             attached: None,
         };
@@ -197,16 +203,14 @@ impl Reader<'_> {
         if hot.held {
             check(hot.token != 0, "a held lease has no token")?;
             hot.deadline = LeaseTime(self.u64()?);
-            hot.filed_at = hot.deadline;
-            cold.request = self.request()?;
-            cold.fingerprint = self.u64()?;
-            cold.numbered = self.maybe_numbered()?;
-            cold.rare = self.rare(&mut hot)?.stored();
-            check(!hot.is_placeholder() || cold.numbered.is_none(), "a placeholder has a request")?;
+            hot.indexed_at = hot.deadline;
+            cold.request = self.request_id()?;
+            cold.extra = self.extra(&mut hot)?.stored();
+            check(!hot.is_placeholder() || cold.request.numbered.is_none(), "a placeholder has a request")?;
         }
         if self.format >= FORMAT_WITH_TERMS && self.flag()? {
             let done_until = Some(self.due_time()?);
-            cold.change_rare(|rare| rare.done_until = done_until);
+            cold.change_extra(|extra| extra.done_until = done_until);
         }
         cold.past = self.past_holds()?;
         if let Some((attachment, revision)) = self.attachment()? {
@@ -240,29 +244,32 @@ impl Reader<'_> {
     }
 
     /// Reads the fields that few holds have, and marks the hot part to match them.
-    fn rare(&mut self, hot: &mut Hot) -> Result<Rare> {
+    fn extra(&mut self, hot: &mut Hot) -> Result<Extra> {
         let claim = self.optional(|r| Ok(Claim { waiter: WaiterId(r.u64()?), session: SessionId(r.u64()?) }))?;
         let is_placeholder = self.format >= FORMAT_WITH_TERMS && self.flag()?;
         let yield_at = if self.format >= FORMAT_WITH_TERMS { self.optional(Self::u64)?.map(LeaseTime) } else { None };
-        let mut rare = Rare { claim, bid: self.bid()?, yield_at, ..Rare::NONE };
+        let mut extra = Extra { claim, options: self.options()?, yield_at, ..Extra::NONE };
         if is_placeholder {
-            let bid = Bid { terms: Terms { shards: rare.bid.terms.shards, ..Terms::NONE }, ..Bid::NONE };
-            let is_bare = rare == Rare { bid, ..Rare::NONE } && hot.deadline == LeaseTime(u64::MAX);
+            let options = RequestOptions {
+                terms: Terms { shards: extra.options.terms.shards, ..Terms::NONE },
+                ..RequestOptions::NONE
+            };
+            let is_bare = extra == Extra { options, ..Extra::NONE } && hot.deadline == LeaseTime(u64::MAX);
             check(is_bare, "a placeholder has what only a holder can have")?;
-            (rare.paused_until, rare.pauses_grants) = (LeaseTime(self.u64()?), self.flag()?);
+            (extra.paused_until, extra.pauses_grants) = (LeaseTime(self.u64()?), self.flag()?);
         }
         hot.unclaimed = claim.is_some();
-        hot.mark = match yield_at {
-            _ if is_placeholder => Mark::Placeholder,
-            Some(_) => Mark::Yields,
-            None => Mark::Plain,
+        hot.kind = match yield_at {
+            _ if is_placeholder => HoldKind::Placeholder,
+            Some(_) => HoldKind::Yielding,
+            None => HoldKind::Plain,
         };
-        Ok(rare)
+        Ok(extra)
     }
 
-    fn bid(&mut self) -> Result<Bid> {
+    fn options(&mut self) -> Result<RequestOptions> {
         if self.format < FORMAT_WITH_TERMS || !self.flag()? {
-            return Ok(Bid::NONE);
+            return Ok(RequestOptions::NONE);
         }
         let terms = Terms {
             share: self.optional(|r| Ok(Share { limit: r.u32()?, weight: r.u32()? }))?,
@@ -273,26 +280,28 @@ impl Reader<'_> {
             due_time: self.optional(Self::wall)?,
         };
         check(terms == terms.consistent(), "the terms of a request exclude each other")?;
-        let bid = Bid { terms, is_successor: self.flag()?, reclaims: self.flag()?, follows_job: self.of_work()? };
-        check(!bid.follows_job || (terms.shards == 0 && terms.share.is_none()), "a run is shared")?;
-        Ok(bid)
+        let options =
+            RequestOptions { terms, is_successor: self.flag()?, reclaims: self.flag()?, follows_job: self.of_work()? };
+        check(!options.follows_job || (terms.shards == 0 && terms.share.is_none()), "a run is shared")?;
+        Ok(options)
     }
 
     /// Reads the waiters of a lease, and inserts the lease and its waiters into the table.
-    fn queue(&mut self, table: &mut LeaseTable, hot: Hot, cold: Cold) -> Result<Slot> {
+    fn queue(&mut self, store: &mut Store, extensions: &mut Extensions, hot: Hot, cold: Cold) -> Result<Slot> {
         let waiters = self.u32()?;
-        let Some(slot) = table.insert_lease(hot, cold) else {
+        let Some(slot) = store.restore_lease(hot, cold) else {
             return Err(RestoreError::Damaged("two leases have the same name or the same live token"));
         };
-        check(table.join_restored_group(slot), "a hold has a share, and no placeholder stands for it")?;
+        check(store.restore_sublease(slot), "a hold has a share, and no placeholder stands for it")?;
+        extensions.restore_lease(store, slot);
         let mut before = None;
         for _ in 0..waiters {
-            let id = self.revision(table.counter)?;
-            let waiter = self.waiter(table.clock)?;
-            let place = Some(waiter.bid.place(WaiterId(id)));
+            let id = self.revision(store.counter)?;
+            let waiter = self.waiter(store.clock)?;
+            let place = Some(waiter.options.place(WaiterId(id)));
             check(before < place, "waiters are out of order")?;
             before = place;
-            let session = table.sessions.get(&waiter.session);
+            let session = store.sessions().get(&waiter.session);
             check(session.is_some(), "a waiter has no session")?;
             let attached = waiter.presence == Presence::Attached;
             check(
@@ -303,21 +312,20 @@ impl Reader<'_> {
                 session.is_some_and(|session| !session.waiters.contains_key(&WaiterId(id))),
                 "a waiter appears twice",
             )?;
-            check(!table.is_waiting(waiter.request), "a request waits twice")?;
-            check(!table.has_timers_of(WaiterId(id), &waiter), "a waiter appears twice")?;
-            check(table.fits_queue(slot, &waiter), "a waiter does not fit into its group")?;
-            table.insert_waiter(slot, WaiterId(id), waiter);
+            check(store.waiting(waiter.request.key).is_none(), "a request waits twice")?;
+            check(!store.has_timers_of(WaiterId(id), &waiter), "a waiter appears twice")?;
+            check(extensions.shards.fits_queue(store, slot, &waiter), "a waiter does not fit into its group")?;
+            store.insert_waiter(slot, WaiterId(id), waiter);
+            extensions.waiter_updated(store, slot, WaiterId(id));
         }
-        check(table.arm_restored_retention(slot), "a lease appears twice")?;
+        check(store.restore_retention(slot), "a lease appears twice")?;
         Ok(slot)
     }
 
     fn waiter(&mut self, clock: LeaseTime) -> Result<Waiter> {
         Ok(Waiter {
-            request: self.request()?,
-            fingerprint: self.u64()?,
-            numbered: self.maybe_numbered()?,
-            bid: self.bid()?,
+            request: self.request_id()?,
+            options: self.options()?,
             principal: self.principal()?,
             holder: self.text()?,
             holder_data: self.bytes()?.into(),
@@ -334,36 +342,39 @@ impl Reader<'_> {
         })
     }
 
-    fn ended(&mut self, table: &LeaseTable) -> Result<Ended> {
+    fn ended(&mut self, store: &Store) -> Result<Ended> {
+        let request = self.request()?;
+        let token = self.revision(store.counter)?;
+        let reason = self.reason()?.ok_or(RestoreError::Damaged("an ended request has no end reason"))?;
         Ok(Ended {
             namespace: NO_NAMESPACE,
-            request: self.request()?,
-            token: self.revision(table.counter)?,
-            reason: self.reason()?.ok_or(RestoreError::Damaged("an ended request has no end reason"))?,
+            request,
+            token,
+            reason: EndReason::from_released(reason, token),
             fingerprint: self.u64()?,
             ended_at: LeaseTime(self.u64()?),
         })
     }
 
     /// Reads the ended holds of numbered requests and the floors of their clients into the table.
-    fn numbered_state(&mut self, table: &mut LeaseTable) -> Result<()> {
+    fn numbered_state(&mut self, store: &mut Store) -> Result<()> {
         let mut before = None;
         for _ in 0..self.u64()? {
             let namespace = NamespaceKey(self.u64()?);
-            let ended = Ended { namespace, ..self.ended(table)? };
+            let ended = Ended { namespace, ..self.ended(store)? };
             let place = Some((queue_of(&ended), ended.ended_at));
-            check(before <= place && ended.ended_at <= table.clock, "ended requests are out of order")?;
+            check(before <= place && ended.ended_at <= store.clock, "ended requests are out of order")?;
             before = place;
-            check(ended.token != 0 && !table.is_live(&ended), "a numbered hold has no token, or is live")?;
-            check(table.ended.remember_numbered(ended, self.numbered()?), "an ended request appears twice")?;
+            check(ended.token != 0 && !store.is_live(&ended), "a numbered hold has no token, or is live")?;
+            check(store.ended.remember_numbered(ended, self.numbered()?), "an ended request appears twice")?;
         }
         let mut before = None;
         for _ in 0..self.u64()? {
             let namespace = NamespaceKey(self.u64()?);
-            let floor = Floor { namespace, highest: self.numbered()?, ended_at: self.past(table.clock)? };
+            let floor = Floor { namespace, highest: self.numbered()?, ended_at: self.past(store.clock)? };
             check(before < Some(floor.highest.client), "clients are out of order")?;
             before = Some(floor.highest.client);
-            table.ended.numbered.raise(floor);
+            store.ended.numbered.raise(floor);
         }
         Ok(())
     }
@@ -374,8 +385,12 @@ impl Reader<'_> {
         Ok(Numbered { client, number })
     }
 
-    fn maybe_numbered(&mut self) -> Result<Option<Numbered>> {
-        if self.format >= FORMAT_WITH_TERMS { self.optional(Self::numbered) } else { Ok(None) }
+    fn request_id(&mut self) -> Result<RequestId> {
+        Ok(RequestId {
+            key: self.request()?,
+            fingerprint: self.u64()?,
+            numbered: if self.format >= FORMAT_WITH_TERMS { self.optional(Self::numbered)? } else { None },
+        })
     }
 
     /// Reads the data that early versions of Tenure did not write. Returns whether the snapshot has it.

@@ -4,8 +4,8 @@ use std::{collections::HashMap, io::Read, num::NonZeroU64, sync::Arc};
 
 use super::{FORMAT_WITHOUT_PRINCIPALS, RestoreError};
 use crate::{
-    EndReason, Labels, LeaseTime, UnixMillis,
-    table::{attachments::SharedParts, requests::RequestKey},
+    index::attachments::SharedParts,
+    types::{EndReason, Labels, LeaseTime, UnixMillis, digest::RequestKey},
 };
 
 /// The largest size of one text or blob. No message can carry a larger one.

@@ -1,4 +1,4 @@
-//! The part of the format that has the work of leases and the troubles of groups. Each type lists its fields once, in their
+//! The part of the format that has the work of leases and the health of groups. Each type lists its fields once, in their
 //! stored order, for both directions.
 
 use std::{
@@ -13,14 +13,14 @@ use super::{
     write,
 };
 use crate::{
-    LeaseTime, UnixMillis, WaiterId,
-    engine::{
-        Account, Attempts, HoldNote, HoldResult, Job, LeaseView, LeftOut, LeftOutOutcome, LeftOutReason, NextRun,
-        Period, Results, Runner, Work,
-    },
-    table::{
-        deleted_pauses::DeletedPause,
-        index::troubles::{Part, Phase, ShardTrouble, Troubles, WorkerTrouble},
+    jobs::DeletedPause,
+    shards::{GroupHealth, Part, Phase, ShardHealth, WorkerHealth},
+    types::{
+        LeaseTime, UnixMillis, WaiterId,
+        engine::{
+            Account, Attempts, HoldNote, HoldResult, Job, LeaseView, LeftOut, LeftOutOutcome, LeftOutReason, NextRun,
+            Period, Results, Runner, Work,
+        },
     },
 };
 
@@ -78,21 +78,21 @@ stored!(struct Period: since revision schedules time_zone paused);
 stored!(struct NextRun: due_time start_by finish_by);
 stored!(struct Attempts: holds failures);
 stored!(struct Runner: name heard_time; FORMAT_WITH_ACCOUNTS: schedule_digest);
-stored!(struct ShardTrouble: strikes has_failed worker phase until);
-stored!(struct WorkerTrouble: strikes times_left_out part until review_at; FORMAT_WITH_ACCOUNTS: longer_proof_ms);
+stored!(struct ShardHealth: strikes has_failed worker phase until);
+stored!(struct WorkerHealth: strikes times_left_out part until review_at; FORMAT_WITH_ACCOUNTS: longer_proof_ms);
 stored!(enum Phase: Free = 0 Waiting = 1 OnTrial = 2 Held = 3);
 stored!(enum Part: Full = 0 Nothing = 1 One = 2);
 stored!(
-    Troubles,
+    GroupHealth,
     |it, w, format| {
         it.shards.write(w, format)?;
         it.workers.write(w, format)?;
         it.turn.write(w, format)
     },
     |r| {
-        let mut troubles = Self::default();
-        (troubles.shards, troubles.workers, troubles.turn) = (Stored::read(r)?, Stored::read(r)?, Stored::read(r)?);
-        Ok(troubles)
+        let mut health = Self::default();
+        (health.shards, health.workers, health.turn) = (Stored::read(r)?, Stored::read(r)?, Stored::read(r)?);
+        Ok(health)
     }
 );
 
@@ -115,7 +115,7 @@ stored!(BTreeMap<K, V> where K: Ord V, |it, w, format| {
     it.iter().try_for_each(|(key, value)| key.write(w, format).and_then(|()| value.write(w, format)))
 }, |r| {
     let pairs = (0..r.u32()?).map(|_| Ok((K::read(r)?, V::read(r)?))).collect::<Result<Vec<_>>>()?;
-    check(pairs.is_sorted_by(|one, next| one.0 < next.0), "troubles are out of order")?;
+    check(pairs.is_sorted_by(|one, next| one.0 < next.0), "the failures of a group are out of order")?;
     Ok(pairs.into_iter().collect())
 });
 

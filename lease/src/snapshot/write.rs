@@ -10,17 +10,17 @@ use super::{
     FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, Frozen, work::Stored,
 };
 use crate::{
-    Attachment, Hold, Labels, Lease, LeaseState, UnixMillis,
-    engine::EventView,
-    table::{
-        Bid, Presence, Queue, Waiter,
-        index::{
-            ended::Ended,
-            numbered::NumberedState,
-            past::PastHold,
-            slots::{Cold, Hot},
-        },
-        requests::{Numbered, RequestKey},
+    index::{
+        numbered::NumberedState,
+        past::PastHold,
+        queue::{Presence, Queue, Waiter},
+        request::{Ended, RequestId, RequestOptions},
+        slots::{Cold, Hot},
+    },
+    types::{
+        Attachment, Hold, Labels, Lease, LeaseState, UnixMillis,
+        digest::{Numbered, RequestKey},
+        engine::EventView,
     },
 };
 
@@ -45,11 +45,14 @@ pub(super) fn table(frozen: &Frozen, w: &mut impl Write) -> Result<()> {
     u64(w, order.len() as u64)?;
     for slot in order {
         slot_of_lease(w, format, frozen.slots.hot(*slot), frozen.slots.cold(*slot))?;
-        // bug_waiters_forgotten: the queue is missing from the format (etcd#13205: a restore lost the data attached to
-        // leases).
-        queue(w, format, frozen.queues.get(slot).filter(|_| !crate::bug!("bug_waiters_forgotten")))?;
+        let mut waiters = frozen.queues.get(slot);
+        // The queue is missing from the format (etcd#13205: a restore lost the data attached to leases).
+        if bug!("bug_waiters_forgotten") {
+            waiters = None;
+        }
+        queue(w, format, waiters)?;
         if frozen.slots.hot(*slot).is_placeholder() {
-            of_work(w, format, &frozen.troubles.get(slot).cloned())?;
+            of_work(w, format, &frozen.health.get(slot).cloned())?;
         }
     }
     if format >= FORMAT_WITH_RELAXED_JOBS {
@@ -80,15 +83,20 @@ fn numbered(w: &mut impl Write, numbered: &Numbered) -> Result<()> {
     u64(w, numbered.number.get())
 }
 
-fn maybe_numbered(w: &mut impl Write, format: u32, maybe: Option<&Numbered>) -> Result<()> {
-    if format >= FORMAT_WITH_TERMS { optional(w, maybe, numbered) } else { Ok(()) }
+fn request_id(w: &mut impl Write, format: u32, id: &RequestId) -> Result<()> {
+    request(w, id.key)?;
+    u64(w, id.fingerprint)?;
+    if format >= FORMAT_WITH_TERMS { optional(w, id.numbered.as_ref(), numbered) } else { Ok(()) }
 }
 
 /// Returns the number of ended requests to write: all of them.
 fn ended_count(frozen: &Frozen) -> usize {
-    // bug_requests_forgotten: the ended requests are missing from the format, as happens to systems that keep their
-    // table of known requests beside the state of which they take snapshots.
-    if crate::bug!("bug_requests_forgotten") { 0 } else { frozen.ended.len() }
+    // The ended requests are missing from the format, as happens to systems that keep their table of known requests
+    // beside the state of which they take snapshots.
+    if bug!("bug_requests_forgotten") {
+        return 0;
+    }
+    frozen.ended.len()
 }
 
 /// Writes the namespaces of the ended requests, in the order of these requests.
@@ -132,26 +140,27 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
     flag(w, hot.expired)?;
     if hot.held {
         u64(w, hot.deadline.0)?;
-        request(w, cold.request)?;
-        u64(w, cold.fingerprint)?;
-        maybe_numbered(w, format, cold.numbered.as_ref())?;
-        optional(w, cold.rare().claim.as_ref(), |w, claim| {
+        request_id(w, format, &cold.request)?;
+        optional(w, cold.extra().claim.as_ref(), |w, claim| {
             u64(w, claim.waiter.0)?;
             u64(w, claim.session.0)
         })?;
         if format >= FORMAT_WITH_TERMS {
             flag(w, hot.is_placeholder())?;
-            optional(w, cold.rare().yield_at.as_ref(), |w, at| u64(w, at.0))?;
+            optional(w, cold.extra().yield_at.as_ref(), |w, at| u64(w, at.0))?;
         }
-        bid(w, format, &cold.rare().bid)?;
+        options(w, format, &cold.extra().options)?;
         if hot.is_placeholder() {
-            u64(w, cold.rare().paused_until.0)?;
-            flag(w, cold.rare().pauses_grants)?;
+            u64(w, cold.extra().paused_until.0)?;
+            flag(w, cold.extra().pauses_grants)?;
         }
     }
     if format >= FORMAT_WITH_TERMS {
-        // bug_done_until_forgotten: after a restart, a run that was completed is granted again (dkron-io/dkron#541).
-        let done_until = cold.rare().done_until.filter(|_| !crate::bug!("bug_done_until_forgotten"));
+        let mut done_until = cold.extra().done_until;
+        // After a restart, a run that was completed is granted again (dkron-io/dkron#541).
+        if bug!("bug_done_until_forgotten") {
+            done_until = None;
+        }
         optional(w, done_until.as_ref(), |w, until| u64(w, until.get()))?;
     }
     let past = cold.past_holds();
@@ -199,10 +208,8 @@ fn queue(w: &mut impl Write, format: u32, queue: Option<&Arc<Queue>>) -> Result<
 }
 
 fn waiter(w: &mut impl Write, format: u32, waiter: &Waiter) -> Result<()> {
-    request(w, waiter.request)?;
-    u64(w, waiter.fingerprint)?;
-    maybe_numbered(w, format, waiter.numbered.as_ref())?;
-    bid(w, format, &waiter.bid)?;
+    request_id(w, format, &waiter.request)?;
+    options(w, format, &waiter.options)?;
     principal(w, format, waiter.principal.as_ref())?;
     text(w, &waiter.holder)?;
     bytes(w, &waiter.holder_data)?;
@@ -221,11 +228,12 @@ fn waiter(w: &mut impl Write, format: u32, waiter: &Waiter) -> Result<()> {
     u64(w, since)
 }
 
-fn bid(w: &mut impl Write, format: u32, bid: &Bid) -> Result<()> {
+fn options(w: &mut impl Write, format: u32, options: &RequestOptions) -> Result<()> {
     if format < FORMAT_WITH_TERMS {
         return Ok(());
     }
-    optional(w, Some(bid).filter(|bid| **bid != Bid::NONE), |w, Bid { terms, is_successor, reclaims, follows_job }| {
+    optional(w, Some(options).filter(|options| **options != RequestOptions::NONE), |w, options| {
+        let RequestOptions { terms, is_successor, reclaims, follows_job } = options;
         optional(w, terms.share.as_ref(), |w, share| {
             u32(w, share.limit)?;
             u32(w, share.weight)
@@ -244,7 +252,7 @@ fn bid(w: &mut impl Write, format: u32, bid: &Bid) -> Result<()> {
 fn ended(w: &mut impl Write, ended: &Ended) -> Result<()> {
     request(w, ended.request)?;
     u64(w, ended.token)?;
-    u8(w, ended.reason as u8)?;
+    u8(w, ended.reason.released() as u8)?;
     u64(w, ended.fingerprint)?;
     u64(w, ended.ended_at.0)
 }

@@ -3,20 +3,19 @@
 //! The old cluster went on after the table was copied. So a lease that the table shows as held may have had another
 //! holder by then, who still relies on it, and the old cluster has used numbers that the table has not reached.
 
-use std::sync::Arc;
-
-use super::{
-    ApplyContext, COUNTER_END, LeaseTable,
-    hold::Grant,
-    index::{slots::Slot, tail::Tail},
-    settle::Ending,
+use super::state::LeaseTable;
+use crate::{
+    core::{
+        context::Context,
+        handover,
+        holds::{self, Trigger},
+        queue, sessions,
+    },
+    index::{grant::Grant, slots::Slot, tail::Tail},
+    jobs,
+    store::Store,
+    types::{COUNTER_END, QUARANTINE_HOLDER, QUARANTINE_PRINCIPAL, Scope, UnixMillis, engine::EndReason},
 };
-use crate::{EndReason, UnixMillis};
-
-/// The holder of a lease in quarantine. It never renews, so its hold expires like any other.
-pub const QUARANTINE_HOLDER: &str = "tenure.dev/quarantine";
-/// The principal of such a hold. No caller can have this name, so no authenticated one can release the hold.
-const QUARANTINE_PRINCIPAL: &str = "cluster:quarantine";
 
 /// The leases that [`LeaseTable::refound`] has put in quarantine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,81 +41,73 @@ impl LeaseTable {
     /// # Panics
     /// Panics unless `counter_start` is beyond the counter and below [`COUNTER_END`].
     pub fn refound(&mut self, counter_start: u64, wall: UnixMillis, quarantines: impl Fn(&str) -> bool) -> Quarantined {
-        assert!((self.counter + 1..COUNTER_END).contains(&counter_start), "the counter goes forward");
-        self.counter = counter_start;
-        let mut context = ApplyContext::new(wall, false);
-        let (holder, principal) = (Arc::<str>::from(QUARANTINE_HOLDER), Arc::<str>::from(QUARANTINE_PRINCIPAL));
+        assert!((self.store.counter + 1..COUNTER_END).contains(&counter_start), "the counter goes forward");
+        self.store.counter = counter_start;
+        let slots: Vec<Slot> = self.store.slots_in(&Scope::All).collect();
+        let cx = &mut Context::new(&mut self.store, &mut self.extensions, wall);
         let mut quarantined = Quarantined::default();
-        let slots: Vec<Slot> = self.names.values().flat_map(|names| names.values().copied()).collect();
         for slot in slots {
-            let skips_runs = self.has_runs(slot) && quarantines(&self.slots.cold(slot).namespace);
-            let longest_of_waiters = self.drop_all_waiters(slot);
-            let hot = *self.slots.hot(slot);
-            let subleases = if hot.is_placeholder() { self.held_subleases(slot) } else { Vec::new() };
-            let longest_of_holders = subleases.iter().chain([&slot]).map(|slot| self.promised_ms(*slot)).max();
-            for sublease in subleases {
-                let revision = self.next_revision();
-                let hold = self.close_hold(sublease, EndReason::Revoked, revision, &mut context);
-                self.settle(sublease, Some(Ending { hold, expired: false }), &mut context);
-            }
-            if hot.held && quarantines(&self.slots.cold(slot).namespace) {
-                let duration_ms = longest_of_holders.unwrap_or(0).max(longest_of_waiters);
-                let revision = self.next_revision();
-                let ended = self.close_hold(slot, EndReason::Revoked, revision, &mut context);
-                let grant = Grant::without_request(Some(principal.clone()), holder.clone(), duration_ms, revision);
-                self.has_principals = true;
-                self.grant(slot, grant, revision, Some(ended), &mut context);
+            let namespace = cx.store.cold(slot).namespace.clone();
+            let skips_runs = jobs::has_runs(cx.store, slot) && quarantines(&namespace);
+            let duration_ms =
+                dismiss_waiters(cx, slot).max(revoke_subleases(cx, slot)).max(promised_ms(cx.store, slot));
+            if cx.store.hot(slot).held && quarantines(&namespace) {
+                quarantine(cx, slot, duration_ms);
                 quarantined.leases += 1;
                 quarantined.longest_ms = quarantined.longest_ms.max(duration_ms);
-            } else if hot.held {
-                self.end_hold(slot, EndReason::Revoked, false, &mut context);
+            } else if cx.store.hot(slot).held {
+                handover::end_hold(cx, slot, EndReason::Revoked, Trigger::Command);
             }
             if skips_runs {
-                self.disarm_retention(slot);
-                let until = UnixMillis(wall.0 / 1000 * 1000);
-                self.pass_restored(slot, until, &context);
-                self.complete_due_time(slot, until);
-                self.change_existing_job(slot, |job| job.end_request(job.request));
-                self.arm_retention(slot);
+                cx.store.stop_retention(slot);
+                cx.extensions.jobs.edit(cx.store, slot, wall).skip_runs_after_restore();
+                cx.store.start_retention(slot);
             }
-            self.arm_settling(slot);
-            context.applied.events.clear();
+            handover::schedule(cx.store, cx.extensions, slot);
+            cx.applied.events.clear();
         }
-        for session in self.sessions.keys().copied().collect::<Vec<_>>() {
-            self.close_session(session, &mut context);
+        for session in cx.store.sessions().keys().copied().collect::<Vec<_>>() {
+            sessions::close(cx, session);
         }
-        self.tail = Tail::starting_at(self.counter);
+        self.store.tail = Tail::starting_at(self.store.counter);
         quarantined
     }
+}
 
-    /// Tells whether the newest hold of a lease is a quarantine.
-    pub(super) fn is_quarantined(&self, slot: Slot) -> bool {
-        self.slots.cold(slot).owner.as_deref() == Some(QUARANTINE_PRINCIPAL)
-    }
+/// Empties the queue of a lease. Returns the longest duration that a waiter had asked for, in milliseconds.
+fn dismiss_waiters(cx: &mut Context<'_>, slot: Slot) -> u32 {
+    let waiters: Vec<_> = cx.store.waiters(slot).map(|(id, _)| id).collect();
+    waiters.into_iter().map(|id| queue::dismiss(cx, slot, id).duration_ms).max().unwrap_or(0)
+}
 
-    /// Tells whether anything about a lease has a due time.
-    fn has_runs(&self, slot: Slot) -> bool {
-        let cold = self.slots.cold(slot);
-        let mut waiters = self.queues.get(&slot).into_iter().flat_map(|queue| queue.iter());
-        cold.rare().done_until.is_some()
-            || cold.rare().bid.terms.due_time.is_some()
-            || cold.work().job.is_some()
-            || cold.past_holds().iter().any(|hold| hold.due_time.is_some())
-            || waiters.any(|(_, waiter)| waiter.bid.terms.due_time.is_some())
+/// Revokes the subleases of a lease, and leaves its placeholder. Returns the longest time that one was promised.
+fn revoke_subleases(cx: &mut Context<'_>, parent: Slot) -> u32 {
+    if !cx.store.hot(parent).is_placeholder() {
+        return 0;
     }
+    let held: Vec<Slot> = cx.store.subleases_of(parent).filter(|slot| cx.store.queue_of(*slot) == parent).collect();
+    let mut longest_ms = 0;
+    for slot in held {
+        longest_ms = longest_ms.max(promised_ms(cx.store, slot));
+        let revision = cx.store.next_revision();
+        handover::end_hold_only_in(cx, slot, EndReason::Revoked, Trigger::Command, revision);
+    }
+    longest_ms
+}
 
-    /// Returns the longest time on which the holder of a lease may rely, in milliseconds.
-    fn promised_ms(&self, slot: Slot) -> u32 {
-        let hot = self.slots.hot(slot);
-        // A renewal with a shorter duration has left the deadline where it was.
-        let left = u32::try_from(hot.shown_deadline(self.clock).remaining_at(self.clock)).unwrap_or(u32::MAX);
-        hot.duration_ms.max(left)
-    }
+/// Returns the longest time on which the holder of a lease may rely, in milliseconds.
+fn promised_ms(store: &Store, slot: Slot) -> u32 {
+    let hot = store.hot(slot);
+    // A renewal with a shorter duration has left the deadline where it was.
+    let left = u32::try_from(hot.shown_deadline(store.clock).remaining_at(store.clock)).unwrap_or(u32::MAX);
+    hot.duration_ms.max(left)
+}
 
-    /// Empties the queue of a lease. Returns the longest duration that a waiter had asked for, in milliseconds.
-    fn drop_all_waiters(&mut self, slot: Slot) -> u32 {
-        let queue = self.queues.get(&slot).into_iter().flat_map(|queue| queue.iter());
-        let waiters: Vec<_> = queue.map(|(id, _)| *id).collect();
-        waiters.into_iter().map(|id| self.drop_waiter(slot, id).duration_ms).max().unwrap_or(0)
-    }
+/// Replaces the hold of a lease with a quarantine.
+fn quarantine(cx: &mut Context<'_>, slot: Slot, duration_ms: u32) {
+    let revision = cx.store.next_revision();
+    let previous = holds::close(cx, slot, EndReason::Revoked, Trigger::Command, revision);
+    let grant = Grant::new(Some(QUARANTINE_PRINCIPAL.into()), QUARANTINE_HOLDER.into(), duration_ms);
+    cx.store.has_principals = true;
+    holds::begin(cx, slot, grant, revision, Some(previous));
 }

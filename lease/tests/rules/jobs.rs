@@ -6,13 +6,15 @@ mod removal;
 use tenure_lease::{
     Acquire, Quota, Quotas, Refusal, Sender, Terms, UnixMillis,
     engine::{
-        Attend, Command, Complete, Entry, Job, JobAction,
+        Attend, Command, Complete, EndReason, Entry, Job, JobAction,
         JobState::{self, *},
         LeaseView, NextRun, NoticeKind, Outcome,
     },
 };
 
 use super::fixture::{Fixture, LEADER, entry, key, release_with, result, waiting};
+
+const ALREADY_DONE: Outcome = Outcome::Ended { token: 0, reason: EndReason::AlreadyDone };
 
 fn wall(second: u64) -> UnixMillis {
     entry(second * 1000, []).wall
@@ -171,9 +173,9 @@ fn run_that_has_begun_outlasts_a_new_runner_and_a_new_schedule() {
     let token = cron.begin(10, Some(10));
     cron.send(11, release_with(token, None));
     assert!(!cron.attend(12, &[], Some(20)) && cron.attend(12, &["second"], Some(25)));
-    assert_eq!((cron.job().next_due(), cron.ask(25, Some(25))), (Some(wall(10)), Outcome::AlreadyDone));
+    assert_eq!((cron.job().next_due(), cron.ask(25, Some(25))), (Some(wall(10)), ALREADY_DONE));
     assert!(cron.act(25, JobAction::Attend(Attend { gives_up: true, ..cron.attendance(&[], Some(25)) })));
-    assert_eq!(cron.ask(25, Some(10)), Outcome::AlreadyDone);
+    assert_eq!(cron.ask(25, Some(10)), ALREADY_DONE);
 }
 
 #[test]
@@ -181,7 +183,7 @@ fn runner_that_has_missed_a_change_of_the_schedule_writes_nothing() {
     let mut cron = Cron::new();
     let (old, late) = (cron.job().period_revision(), cron.attendance(&["late"], Some(7)));
     assert!(cron.attend(5, &["second"], Some(15)) && !cron.act(6, JobAction::Attend(late)));
-    assert_eq!(cron.ask(10, Some(10)), Outcome::AlreadyDone);
+    assert_eq!(cron.ask(10, Some(10)), ALREADY_DONE);
     let token = cron.begin(15, Some(15));
     cron.finish(15, token, false, Some((run_at(20), old)));
     assert_eq!((cron.job().next, cron.job().settled_until), (None, wall(15)));
@@ -191,17 +193,17 @@ fn runner_that_has_missed_a_change_of_the_schedule_writes_nothing() {
 fn pause_grants_no_due_time_to_any_runner_and_makes_none_up() {
     let mut cron = Cron::new();
     assert!(cron.act(5, JobAction::Pause) && !cron.act(5, JobAction::Pause));
-    assert_eq!((cron.ask(10, Some(10)), cron.states(100)), (Outcome::AlreadyDone, vec![Paused]));
+    assert_eq!((cron.ask(10, Some(10)), cron.states(100)), (ALREADY_DONE, vec![Paused]));
     cron.act(100, JobAction::Resume);
-    assert_eq!((cron.ask(100, Some(10)), cron.states(170)), (Outcome::AlreadyDone, vec![Idle]));
-    assert_eq!(cron.send(100, Command::Acquire(cron.request(Some(90)))), Outcome::AlreadyDone);
+    assert_eq!((cron.ask(100, Some(10)), cron.states(170)), (ALREADY_DONE, vec![Idle]));
+    assert_eq!(cron.send(100, Command::Acquire(cron.request(Some(90)))), ALREADY_DONE);
     assert!(matches!(cron.send(110, Command::Acquire(cron.request(Some(110)))), Outcome::Granted { .. }));
 }
 
 #[test]
 fn request_is_one_run_also_in_a_pause_and_uses_no_due_time_up() {
     let mut cron = Cron::new();
-    assert_eq!(cron.ask(1, None), Outcome::AlreadyDone);
+    assert_eq!(cron.ask(1, None), ALREADY_DONE);
     assert!(cron.act(20, JobAction::Pause) && cron.act(20, JobAction::Run) && !cron.act(20, JobAction::Run));
     let (request, token) = (cron.job().request, cron.begin(20, None));
     assert!(matches!(cron.ask(20, None), Outcome::Queued { .. }));
@@ -221,10 +223,13 @@ fn cancellation_fails_the_run_asks_its_holder_to_yield_and_ends_the_standbys() {
     assert!(!cron.act(1, JobAction::Cancel));
     let token = cron.begin(10, Some(10));
     cron.ask(10, Some(10));
-    assert_eq!(cron.0.execute(10_000, vec![update(JobAction::Cancel)]).notices[0].kind, NoticeKind::AlreadyDone);
+    assert_eq!(
+        cron.0.execute(10_000, vec![update(JobAction::Cancel)]).notices[0].kind,
+        NoticeKind::Ended(EndReason::AlreadyDone)
+    );
     assert!(cron.0.table.yield_at(token).is_some() && !cron.act(10, JobAction::Cancel));
     cron.finish(11, token, false, None);
-    assert_eq!((cron.failures(), cron.ask(11, Some(10))), (1, Outcome::AlreadyDone));
+    assert_eq!((cron.failures(), cron.ask(11, Some(10))), (1, ALREADY_DONE));
 }
 
 #[test]

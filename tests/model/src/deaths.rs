@@ -156,7 +156,10 @@ impl DeathsState {
                 let acquire = Command::Acquire(Box::new(request(key(), HOLDERS[at], &at.to_string(), DURATION_MS)));
                 let outcome = self.execute(table, engine::Command::from_released(acquire, options), Some(at));
                 self.processes[at].has_arrived = true;
-                self.note(Finding::BarredArrival, outcome == Outcome::Barred);
+                self.note(
+                    Finding::BarredArrival,
+                    outcome == Outcome::Ended { token: 0, reason: engine::EndReason::Barred },
+                );
             }
             DeathsAction::Claim(at) => {
                 let token = self.processes[at].token.expect("only a grant is claimed");

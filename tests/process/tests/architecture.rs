@@ -1,4 +1,5 @@
-//! The folders of the server, the command line and the SDK import only from top to bottom, as ARCHITECTURE.md shows.
+//! The folders of the lease table, the server, the command line and the SDK import only from top to bottom, as
+//! ARCHITECTURE.md shows.
 
 use std::{
     collections::BTreeSet,
@@ -128,9 +129,75 @@ fn upward_imports(src: &Path, folders: &[Folder]) -> BTreeSet<String> {
     upward
 }
 
+/// Returns the calls of `self.method(…)` whose method only a module further left defines. They need no import.
+fn upward_method_calls(src: &Path, folders: &[Folder]) -> BTreeSet<String> {
+    let mut upward = BTreeSet::new();
+    for folder in folders {
+        let read = |module: &String| fs::read_to_string(src.join(&folder.name).join(module).with_extension("rs"));
+        let code: Vec<String> =
+            folder.modules.iter().map(|module| product_code(&read(module).expect("is text"))).collect();
+        for (at, caller) in code.iter().enumerate() {
+            let caller: String = caller.split_whitespace().collect();
+            for call in caller.split("self.").skip(1) {
+                let Some((name, _)) = call.split_once('(') else { continue };
+                let defines =
+                    |code: &String| code.contains(&format!("fn {name}(")) || code.contains(&format!("fn {name}<"));
+                if code[..at].iter().any(defines) && !code[at..].iter().any(defines) {
+                    upward.insert(format!("{}/{} calls {name}", folder.name, folder.modules[at]));
+                }
+            }
+        }
+    }
+    upward
+}
+
+/// Returns the lines of the files below a folder for which `is_wanted` is true.
+fn lines_where(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut found = Vec::new();
+    for file in sources(folder) {
+        let text = fs::read_to_string(&file).expect("is text");
+        found.extend(text.lines().filter(|line| is_wanted(line)).map(|line| format!("{}: {line}", stem(&file))));
+    }
+    found
+}
+
+#[test]
+fn methods_of_the_lease_table_call_only_those_below_them() {
+    let src = repository().join("lease/src");
+    let mut folders = picture("## The lease table");
+    assert_eq!(upward_method_calls(&src, &folders), BTreeSet::new());
+    folders.iter_mut().for_each(|folder| folder.modules.reverse());
+    assert!(upward_method_calls(&src, &folders).contains("store/leases calls add_usage"));
+}
+
+#[test]
+fn core_of_the_lease_table_mentions_no_extension() {
+    let mentions_extension = |line: &str| {
+        let line = line.to_lowercase();
+        ["job", "shard", "worker", "due_time", "is_run", ".work"].iter().any(|word| line.contains(word))
+    };
+    assert_eq!(lines_where(&repository().join("lease/src/core"), mentions_extension), [""; 0]);
+    assert!(!lines_where(&repository().join("lease/src/extensions"), mentions_extension).is_empty());
+}
+
+#[test]
+fn only_the_rules_of_the_lease_table_compare_cluster_versions() {
+    let compares_version = |line: &str| {
+        let code = product_code(line);
+        let operators = ["<", "<=", "==", "!=", ">=", ">"];
+        let compares = |operator| {
+            code.contains(&format!("version {operator} ")) || code.contains(&format!("version() {operator} "))
+        };
+        operators.into_iter().any(compares) || (code.contains("match ") && code.contains("version {"))
+    };
+    let found = lines_where(&repository().join("lease/src"), compares_version);
+    assert!(!found.is_empty() && found.iter().all(|line| line.starts_with("rules: ")), "{found:#?}");
+}
+
 #[test]
 fn folders_import_only_from_those_below_them() {
     for (heading, src) in [
+        ("## The lease table", "lease/src"),
         ("## Server layers", "server/src"),
         ("## Layers of the `tenure` binary", "cli/src"),
         ("## Rust SDK layers", "client/src"),

@@ -112,7 +112,7 @@ fn skip_leaves_the_run_that_has_begun_alone_and_holds_for_all_callers() {
     assert!(cron.act(11, JobAction::Skip(None)));
     cron.finish(11, token, false, Some((run_at(11), cron.job().period_revision())));
     assert_eq!((cron.records(), cron.job().next), (vec![(wall(11), Skipped, Operator)], None));
-    assert_eq!(cron.send(11, Command::Acquire(cron.request(Some(11)))), Outcome::AlreadyDone);
+    assert_eq!(cron.send(11, Command::Acquire(cron.request(Some(11)))), ALREADY_DONE);
     assert_eq!([71, 72].map(|at| cron.states(at)), [[Idle], [Overdue]], "its runner names no next run");
 }
 

@@ -17,7 +17,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use tenure_lease::{LeaseTime, Refusal, WaiterId, bug, engine::LeaseView};
+use tenure_lease::{LeaseTime, WaiterId, bug, engine::LeaseView};
 use tenure_proto::{
     peer::v1::{self as peer, Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
     v1::{self, acquire_response::Result as AcquireResult},
@@ -38,7 +38,7 @@ use crate::{
         waiting::{QueueTicket, RequestName, Turn, Turns, WaiterUpdates},
         write::SubmitError,
     },
-    storage::wire::{format::WITH_VALID_FOR, outcome::refusal_from_wire, public::lease_to_wire},
+    storage::wire::{format::WITH_VALID_FOR, outcome::shards_mismatch_from_wire, public::lease_to_wire},
 };
 
 pub(super) type ResponseStream = BoxStream<'static, Result<v1::AcquireResponse, Status>>;
@@ -170,11 +170,9 @@ impl AcquireCall {
             Some(OutcomeKind::Ended(ended)) => AcquireOutcome::Finished(AcquireResult::Ended(ended)),
             Some(OutcomeKind::Refused(refusal)) => {
                 let lease = lease_name(self.acquire.key.as_ref());
-                return Err(match refusal_from_wire(refusal.clone()) {
-                    Some(Refusal::RevisionMismatch { current }) => {
-                        status::shards_mismatch(self.shards(), current, &lease)
-                    }
-                    _ => status::refused(refusal, &lease),
+                return Err(match shards_mismatch_from_wire(&refusal) {
+                    Some(in_use) => status::shards_mismatch(self.shards(), in_use, &lease),
+                    None => status::refused(refusal, &lease),
                 });
             }
             _ => return Err(status::unknown_answer()),

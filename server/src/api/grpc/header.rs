@@ -47,7 +47,7 @@ pub(super) fn event_to_wire(delivery: &Delivery, wall: Option<UnixMillis>) -> v1
             .and_then(|hold| event.work().note(hold.token)?.result.as_deref())
             .map(result_to_wire),
         previous_holder: event.previous_holder().map(|holder| holder.as_ref().to_owned()).unwrap_or_default(),
-        reason: event.reason().map_or(0, hold_end_to_wire),
+        reason: event.ended.as_ref().map(hold_end_to_wire).unwrap_or_default().into(),
         revision: event.revision,
         time: event.time().map(timestamp_to_wire),
     }

@@ -15,7 +15,7 @@ use crate::{
     storage::wire::{
         format::{WITH_ACCOUNTS, WITH_RESULTS},
         nature::needs_accounts,
-        outcome::refusal_from_wire,
+        outcome::{refusal_from_wire, shards_mismatch_from_wire},
     },
 };
 
@@ -88,11 +88,15 @@ pub(in crate::api) async fn update(
         Some(OutcomeKind::Job(answer)) => {
             Ok(v1::UpdateJobResponse { header: service.header_showing(answer.lease.as_ref()), ..answer })
         }
-        Some(OutcomeKind::Refused(refusal)) => Err(match refusal_from_wire(refusal.clone()) {
-            Some(Refusal::NotFound) => status::LEASE_NOT_FOUND.status(format!("there is no job {lease}")),
-            Some(Refusal::RevisionMismatch { current }) => status::shards_mismatch(0, current, &lease),
-            _ => status::refused(refusal, &lease),
-        }),
+        Some(OutcomeKind::Refused(refusal)) => {
+            if let Some(in_use) = shards_mismatch_from_wire(&refusal) {
+                return Err(status::shards_mismatch(0, in_use, &lease));
+            }
+            Err(match refusal_from_wire(refusal.clone()) {
+                Some(Refusal::NotFound) => status::LEASE_NOT_FOUND.status(format!("there is no job {lease}")),
+                _ => status::refused(refusal, &lease),
+            })
+        }
         _ => Err(status::unknown_answer()),
     }
 }

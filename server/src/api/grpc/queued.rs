@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     replica::waiting::{QueueTicket, WaiterUpdate, WaiterUpdates},
-    storage::wire::public::{ended_to_wire, lease_to_wire, never_granted},
+    storage::wire::public::{ended_to_wire, lease_to_wire},
 };
 
 fn queued(position: u32, lease: Option<v1::Lease>) -> AcquireResult {
@@ -130,9 +130,6 @@ impl QueuedCall {
                 AcquireResult::Denied(v1::Denied { lease: Some(self.call.lease_with_time_left(&lease)) })
             }
             Some(WaiterUpdate::Notice(NoticeKind::Ended(reason))) => AcquireResult::Ended(ended_to_wire(0, reason)),
-            Some(WaiterUpdate::Notice(NoticeKind::AlreadyDone)) => {
-                AcquireResult::Ended(never_granted(v1::hold::EndReason::AlreadyDone))
-            }
             Some(WaiterUpdate::Offered | WaiterUpdate::Notice(NoticeKind::Offered(_))) => {
                 unreachable!("offers are answered above")
             }

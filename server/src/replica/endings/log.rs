@@ -3,8 +3,7 @@
 use tenure_lease::{Hold, Lease, UnixMillis};
 use tenure_proto::v1::{self, hold::EndReason};
 
-use super::end_reason;
-use crate::storage::wire::public::timestamp_ms;
+use crate::storage::wire::public::{hold_end_to_wire, timestamp_ms};
 
 const WINDOW_MS: u64 = 1_000;
 const MAX_LINES_PER_WINDOW: u32 = 10;
@@ -19,7 +18,7 @@ pub(super) struct EndingLog {
 
 impl EndingLog {
     pub(super) fn write(&mut self, lease: &Lease, hold: &Hold, ending: &v1::Ending, wall: UnixMillis) {
-        let reason = end_reason(hold);
+        let reason = hold_end_to_wire(hold);
         if matches!(reason, EndReason::Released | EndReason::Reclaimed) {
             return;
         }

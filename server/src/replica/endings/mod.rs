@@ -23,7 +23,7 @@ use tenure_proto::v1;
 use self::{log::EndingLog, stats::Stats, timeline::Timeline};
 use crate::storage::wire::{
     format::WITH_REPORTS,
-    public::{duration_to_wire, hold_end_to_wire, timestamp_to_wire},
+    public::{duration_to_wire, timestamp_to_wire},
     remarks::{Remark, Report},
 };
 
@@ -206,11 +206,6 @@ fn find_closed<'a>(applied: &'a Applied, hold: &Hold) -> Option<&'a ClosedHold> 
 
 fn key_of(lease: &Lease) -> LeaseKey {
     LeaseKey::trusted(lease.namespace.clone(), lease.name.clone())
-}
-
-/// Returns the public form of a period's end reason.
-fn end_reason(hold: &Hold) -> v1::hold::EndReason {
-    hold.end_reason.and_then(|reason| hold_end_to_wire(reason).try_into().ok()).unwrap_or_default()
 }
 
 /// The remarks of one entry, by their subject.

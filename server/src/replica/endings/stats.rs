@@ -6,7 +6,8 @@ use prometheus_client::metrics::histogram::Histogram;
 use tenure_lease::{EventKind, Hold, LeaseKey, LeaseTable, SHARED_HOLDER, UnixMillis, engine::EventView};
 use tenure_proto::v1::{self, ending::Cause};
 
-use super::{LeaseUse, cause::Period, end_reason, key_of};
+use super::{LeaseUse, cause::Period, key_of};
+use crate::storage::wire::public::hold_end_to_wire;
 
 /// The time for which an election's changes of leader count as recent.
 const RECENT_MS: u64 = 10 * 60 * 1_000;
@@ -140,7 +141,7 @@ fn is_recent(change: &Change, now: UnixMillis) -> bool {
 
 fn period<'a>(hold: &Hold, ending: &'a v1::Ending) -> Period<'a> {
     let end = hold.end_time.unwrap_or(hold.acquire_time);
-    Period { reason: end_reason(hold), acquire_ms: hold.acquire_time.0, end_ms: end.0, ending }
+    Period { reason: hold_end_to_wire(hold), acquire_ms: hold.acquire_time.0, end_ms: end.0, ending }
 }
 
 /// Returns the last time at which the holder before a grant is known to have been there.

@@ -2,12 +2,15 @@
 //!
 //! Replicas of earlier releases read these messages, so some outcomes share a kind, and their command tells them apart.
 
-use tenure_lease::{LeaseTime, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult, engine::Outcome};
+use tenure_lease::{
+    LeaseTime, QuotaKind, QuotaScope, Refusal, ReleaseOutcome,
+    engine::{Outcome, RenewResult},
+};
 use tenure_proto::{peer::v1 as peer, v1};
 
 use super::{
     first_release::{refusal_from_numbers, refusal_to_numbers},
-    public::{ended_to_wire, lease_to_wire, lost_to_wire, never_granted},
+    public::{ended_to_wire, lease_to_wire, lost_to_wire},
     whole::whole_lease_to_wire,
 };
 
@@ -41,8 +44,6 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
             Kind::Denied(lease_to_wire(&lease, Some(now)))
         }
         Outcome::Ended { token, reason } => Kind::Ended(ended_to_wire(token, reason)),
-        Outcome::Barred => Kind::Ended(never_granted(v1::hold::EndReason::Barred)),
-        Outcome::AlreadyDone => Kind::Ended(never_granted(v1::hold::EndReason::AlreadyDone)),
         Outcome::ShardsMismatch { in_use } => Kind::Refused(refusal_to_wire(Refusal::shards_mismatch(in_use))),
         Outcome::Yielding { lease } => Kind::Released(peer::ReleasedOutcome {
             outcome: v1::release_response::Outcome::Released.into(),
@@ -121,6 +122,16 @@ pub(super) fn refusal_to_wire(refusal: Refusal) -> peer::Refusal {
         }
     };
     peer::Refusal { reason: Some(reason), ..numbers }
+}
+
+/// Returns the number of shards in use, if the table has rejected an acquire or a job for naming another number.
+///
+/// Replicas of earlier releases send that outcome as a revision mismatch, which those commands cannot get otherwise.
+pub(crate) fn shards_mismatch_from_wire(refusal: &peer::Refusal) -> Option<u64> {
+    match refusal_from_wire(refusal.clone())? {
+        Refusal::RevisionMismatch { current } => Some(current),
+        _ => None,
+    }
 }
 
 /// Reads a refusal. Returns `None` for a reason that only a newer raft leader knows.

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use tenure_lease::{
-    EndReason, Labels, LeaseState, LeaseTime, Lost, Share, UnixMillis,
-    engine::{Account, Attempts, Group, Job, LeaseView, Results},
+    Hold, Labels, LeaseState, LeaseTime, Share, UnixMillis,
+    engine::{Account, Attempts, EndReason, Group, Job, LeaseView, Lost, Results},
 };
 use tenure_proto::v1;
 
@@ -14,25 +14,38 @@ use super::work::result_to_wire;
 /// Converts the answer to a renewal of a hold that is lost.
 pub(crate) fn lost_to_wire(lost: Lost) -> v1::Lost {
     v1::Lost {
-        reason: hold_end_to_wire(lost.reason),
+        reason: end_reason_to_wire(lost.reason).into(),
         holder: lost.holder.as_deref().unwrap_or_default().to_owned(),
         token: lost.token,
     }
 }
 
-/// Returns the wire number of the reason for which a hold has ended, or a token is lost. The numbers are the same by
-/// contract, except that the table has one for two reasons ([`EndReason::PREEMPTED`]).
-pub(crate) fn hold_end_to_wire(reason: EndReason) -> i32 {
-    if reason == EndReason::PREEMPTED { v1::hold::EndReason::Preempted.into() } else { reason as i32 }
+const fn end_reason_to_wire(reason: EndReason) -> v1::hold::EndReason {
+    use v1::hold::EndReason as Wire;
+    match reason {
+        EndReason::Released => Wire::Released,
+        EndReason::Expired => Wire::Expired,
+        EndReason::Reclaimed => Wire::Reclaimed,
+        EndReason::Revoked => Wire::Revoked,
+        EndReason::Unclaimed => Wire::Unclaimed,
+        EndReason::Preempted => Wire::Preempted,
+        EndReason::Barred => Wire::Barred,
+        EndReason::AlreadyDone => Wire::AlreadyDone,
+        EndReason::Detached => Wire::Detached,
+        EndReason::UnknownToken => Wire::UnknownToken,
+        EndReason::WrongLease => Wire::WrongLease,
+    }
 }
 
-/// Converts the answer to a request that is over. Its token is 0 if it was never granted.
+/// Returns why a hold has ended, or `Unspecified` while it lasts.
+pub(crate) fn hold_end_to_wire(hold: &Hold) -> v1::hold::EndReason {
+    let Some(reason) = hold.end_reason else { return v1::hold::EndReason::Unspecified };
+    end_reason_to_wire(EndReason::from_released(reason, hold.token))
+}
+
+/// Converts the response to a request that is over. Its token is 0 if it was never granted.
 pub(crate) fn ended_to_wire(token: u64, reason: EndReason) -> v1::Ended {
-    v1::Ended { token, reason: hold_end_to_wire(reason) }
-}
-
-pub(crate) fn never_granted(reason: v1::hold::EndReason) -> v1::Ended {
-    v1::Ended { token: 0, reason: reason.into() }
+    v1::Ended { token, reason: end_reason_to_wire(reason).into() }
 }
 
 pub(crate) const fn share_to_wire(Share { limit, weight }: Share) -> v1::Share {

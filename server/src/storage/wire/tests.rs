@@ -5,10 +5,10 @@ use std::{collections::HashMap, sync::Arc};
 use bytes::Bytes;
 use prost::Message as _;
 use tenure_lease::{
-    Acquire, COUNTER_END, Command, Delete, Detach, EndReason, Labels, Lease, LeaseKey, LeaseState, LeaseTime, Limits,
-    Lost, Put, Quota, QuotaKind, QuotaScope, Quotas, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem,
-    RenewResult, Sender, SessionId, UnixMillis, WaiterId,
-    engine::{self, LeaseView, Outcome},
+    Acquire, COUNTER_END, Command, Delete, Detach, Labels, Lease, LeaseKey, LeaseState, LeaseTime, Limits, Put, Quota,
+    QuotaKind, QuotaScope, Quotas, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem, Sender, SessionId,
+    UnixMillis, WaiterId,
+    engine::{self, EndReason, LeaseView, Lost, Outcome, RenewResult},
 };
 use tenure_proto::{peer::v1 as peer, v1};
 
@@ -16,7 +16,7 @@ use super::{
     entry::{DecodeError, can_be_logged, decode_entry, encode_entry},
     format::VERSION,
     outcome::{outcome_to_wire, refusal_from_wire, refusal_to_wire},
-    public::{ended_to_wire, lease_to_wire},
+    public::{hold_end_to_wire, lease_to_wire},
 };
 
 const PROPOSER: RaftLeaderId = RaftLeaderId { term: 7, node: 2 };
@@ -410,7 +410,7 @@ fn lost_renewals_are_zeros_with_details_in_order() {
 }
 
 #[test]
-fn end_reasons_have_the_same_numbers_on_the_wire() {
+fn each_end_reason_has_its_own_number_on_the_wire() {
     use EndReason as Core;
     use v1::hold::EndReason as Wire;
     let pairs = [
@@ -419,18 +419,28 @@ fn end_reasons_have_the_same_numbers_on_the_wire() {
         (Core::Reclaimed, Wire::Reclaimed),
         (Core::Revoked, Wire::Revoked),
         (Core::Unclaimed, Wire::Unclaimed),
+        (Core::Preempted, Wire::Preempted),
         (Core::Barred, Wire::Barred),
+        (Core::AlreadyDone, Wire::AlreadyDone),
         (Core::Detached, Wire::Detached),
         (Core::UnknownToken, Wire::UnknownToken),
         (Core::WrongLease, Wire::WrongLease),
     ];
-    for (core, wire) in pairs {
-        assert_eq!(ended_to_wire(7, core).reason(), if wire == Wire::Barred { Wire::Preempted } else { wire });
+    for (reason, wire) in pairs {
+        let sent = outcome_to_wire(Outcome::Ended { token: 7, reason }, LeaseTime(0), &peer::Command::default()).kind;
+        assert_eq!(sent, Some(peer::outcome::Kind::Ended(v1::Ended { token: 7, reason: wire.into() })));
     }
-    for (outcome, reason) in [(Outcome::Barred, Wire::Barred), (Outcome::AlreadyDone, Wire::AlreadyDone)] {
-        let sent = outcome_to_wire(outcome, LeaseTime(0), &peer::Command::default()).kind;
-        assert_eq!(sent, Some(peer::outcome::Kind::Ended(v1::Ended { token: 0, reason: reason.into() })));
-    }
+    // The record of a hold has the released reason, in which a preemption shares its number with a bar.
+    let preempted = tenure_lease::Hold {
+        holder: "a".into(),
+        principal: None,
+        token: 7,
+        acquire_time: UnixMillis(1),
+        end_time: Some(UnixMillis(2)),
+        end_reason: Some(Core::Preempted.released()),
+        end_revision: 8,
+    };
+    assert_eq!(hold_end_to_wire(&preempted), Wire::Preempted);
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use jiff::Timestamp;
 use rand::{Rng as _, rngs::SmallRng};
 use tenure_lease::{
-    Acquire, Release, ReleaseBy, Renew, RenewItem, RenewResult, SessionId, Terms,
-    engine::{Attend, Command, Complete, HoldResult, JobAction, Outcome, Yield},
+    Acquire, Release, ReleaseBy, Renew, RenewItem, SessionId, Terms,
+    engine::{Attend, Command, Complete, HoldResult, JobAction, Outcome, RenewResult, Yield},
 };
 
 use super::{

@@ -88,7 +88,7 @@ impl RecordedHold {
             token: hold.token,
             acquire_time: Some(timestamp_to_wire(hold.acquire_time)),
             end_time: hold.end_time.map(timestamp_to_wire),
-            end_reason: hold.end_reason.map_or(0, hold_end_to_wire),
+            end_reason: hold_end_to_wire(hold).into(),
             end_revision: hold.end_revision,
             due_time: facts.due_time.map(timestamp_to_wire),
             done: facts.is_done || note.is_done,

@@ -1,0 +1,52 @@
+//! The delete command. With `force`, it revokes the hold and denies all waiters.
+
+use super::put;
+use crate::{
+    core::{
+        context::Context,
+        expiry, handover,
+        holds::{self, Trigger},
+        ownership, queue,
+    },
+    types::{
+        Delete, EventKind, Refusal, WaiterId,
+        engine::{EndReason, NoticeKind, Outcome},
+    },
+};
+
+pub(super) fn delete(cx: &mut Context<'_>, delete: &Delete) -> Result<Outcome, Refusal> {
+    let slot = cx.store.slot(&delete.key).ok_or(Refusal::NotFound)?;
+    expiry::expire_if_due(cx, slot);
+    put::check_revision(cx.store, slot, delete.if_revision)?;
+    let hot = *cx.store.hot(slot);
+    if delete.if_renew_revision.is_some_and(|expected| expected != hot.renew_revision) {
+        return Err(Refusal::Changed { current: hot.renew_revision });
+    }
+    if !delete.force && !cx.store.is_idle(slot) {
+        return Err(Refusal::InUse { until: hot.held.then(|| hot.shown_deadline(cx.store.clock)) });
+    }
+    ownership::check_not_placeholder(cx.store, slot, hot.token)?;
+    if !delete.force {
+        cx.extensions.jobs.preserve_pause(cx.store, slot, cx.wall)?;
+    }
+
+    let lease = cx.store.view(slot);
+    let parent = cx.store.queue_of(slot);
+    let revision = cx.store.next_revision();
+    cx.store.stop_retention(slot);
+    let mut ended = None;
+    if hot.held {
+        ended = Some(holds::close(cx, slot, EndReason::Revoked, Trigger::Command, revision));
+    }
+    let waiters: Vec<WaiterId> = cx.store.waiters(slot).map(|(id, _)| id).collect();
+    for id in waiters {
+        let waiter = queue::take(cx, slot, id);
+        cx.notify(waiter.session, id, NoticeKind::Denied(lease.clone()));
+    }
+    cx.remove_lease(slot);
+    cx.record(EventKind::Deleted, lease.clone(), ended);
+    if parent != slot {
+        handover::reconcile(cx, parent);
+    }
+    Ok(Outcome::Deleted { lease })
+}

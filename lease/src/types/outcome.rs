@@ -1,0 +1,269 @@
+//! The answers to commands. Refusals are data: they are the same on every replica.
+
+use std::sync::Arc;
+
+use super::{Lease, LeaseTime, WaiterId};
+
+/// The answer to one command.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// The answer to a renewal: one result for each item, in the order of the items.
+    Renewed(Vec<RenewResult>),
+    /// The caller holds the lease.
+    Granted {
+        /// The lease after the grant.
+        lease: Arc<Lease>,
+        /// True if the caller must renew before it may rely on the hold. This is so for a repeated request, and for a
+        /// waiter that reattached after it had been granted the lease.
+        must_renew: bool,
+    },
+    /// The caller is in the queue. A [`crate::Notice`] will follow.
+    Queued {
+        /// The position in the queue; 1 is the next to be granted.
+        position: u32,
+        /// The identity of the waiter.
+        waiter: WaiterId,
+        /// The lease, with its present holder.
+        lease: Arc<Lease>,
+    },
+    /// Another holder has the lease, and the caller does not wait.
+    Denied {
+        /// The lease, with its present holder and deadline.
+        lease: Arc<Lease>,
+    },
+    /// The request (an acquire, or a put that declares a hold) was granted earlier and that hold has ended, or the
+    /// request was barred, or is a numbered one that is too old to tell.
+    Ended {
+        /// The token of the ended hold; 0 if the request was never granted, or if its token is forgotten.
+        token: u64,
+        /// The reason of the end.
+        reason: EndReason,
+    },
+    /// The answer to a release.
+    Released {
+        /// The effect of the release.
+        outcome: ReleaseOutcome,
+        /// The lease after the release; `None` if it does not exist.
+        lease: Option<Arc<Lease>>,
+    },
+    /// The lease was created, edited or replaced, or already was as requested.
+    Put {
+        /// The lease after the command.
+        lease: Arc<Lease>,
+    },
+    /// The lease was deleted.
+    Deleted {
+        /// The lease before the deletion.
+        lease: Arc<Lease>,
+    },
+    /// The answer to a command that has nothing to return: keeping a session, detaching a waiter, and the bootstrap.
+    Done,
+    /// The command was refused and changed nothing.
+    Refused(Refusal),
+}
+
+/// The answer to one [`crate::RenewItem`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RenewResult {
+    /// The hold goes on.
+    Renewed {
+        /// The duration in milliseconds, counted from the moment at which the caller sent the renewal.
+        duration_ms: u32,
+    },
+    /// The hold is lost. This is final: the token will never hold a lease again.
+    Lost(Box<Lost>),
+}
+
+/// The details of a lost hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lost {
+    /// The reason of the loss.
+    pub reason: EndReason,
+    /// The present holder of the lease. `None` if it has none, or if the renewal did not name the lease.
+    pub holder: Option<Arc<str>>,
+    /// The token that the caller tried to renew.
+    pub token: u64,
+}
+
+/// The reason for which a hold or a wait ended. The numbers are stored on disk, and are those of `tenure.v1.EndReason`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[repr(u8)]
+pub enum EndReason {
+    /// The holder released the lease.
+    Released = 1,
+    /// The lease clock passed the deadline.
+    Expired = 2,
+    /// The same holder name acquired the lease anew.
+    Reclaimed = 3,
+    /// The lease was deleted by force.
+    Revoked = 4,
+    /// The lease was granted from the queue and not renewed before the claim deadline.
+    Unclaimed = 5,
+    /// The request was released by its id before it arrived. For a hold or a token, it means [`Self::PREEMPTED`].
+    Barred = 6,
+    /// The stream of the waiter was gone for too long.
+    Detached = 7,
+    /// The token does not exist, or is no longer remembered.
+    UnknownToken = 8,
+    /// The token holds another lease than the one that the caller named. For a request, it means [`Self::ALREADY_DONE`].
+    WrongLease = 9,
+}
+
+impl EndReason {
+    /// The hold is barred from renewals, because its holder was asked to yield and the drain time has passed. Programs
+    /// match on all variants, so this is a second name for one that no hold has otherwise. The wire has a number for each.
+    pub const PREEMPTED: Self = Self::Barred;
+
+    /// The due time of a request that was never granted is done. This is a second name for a reason that no such request
+    /// has otherwise.
+    pub const ALREADY_DONE: Self = Self::WrongLease;
+
+    /// Returns the reason with this number (`reason as u8`), or `None` if there is none.
+    #[must_use]
+    pub const fn from_number(number: u8) -> Option<Self> {
+        Some(match number {
+            1 => Self::Released,
+            2 => Self::Expired,
+            3 => Self::Reclaimed,
+            4 => Self::Revoked,
+            5 => Self::Unclaimed,
+            6 => Self::Barred,
+            7 => Self::Detached,
+            8 => Self::UnknownToken,
+            9 => Self::WrongLease,
+            _ => return None,
+        })
+    }
+}
+
+/// The effect of a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReleaseOutcome {
+    /// The hold or the wait existed, and this release ended it.
+    Released,
+    /// The hold had ended before. Either it is remembered as released, or its token is still the newest of this lease.
+    /// A hold is remembered for five minutes of lease clock, and that of a numbered request for less under heavy load.
+    AlreadyReleased,
+    /// The release changed nothing. The token is neither the newest of this lease nor that of a hold that is
+    /// remembered as released, or a replica returned a grant that its holder has since renewed.
+    NotHolder,
+    /// The request was unknown, and will not be granted if it arrives late. The table remembers this for five minutes
+    /// of lease clock, unless some 200,000 other requests of the same namespace are barred after it.
+    Barred,
+}
+
+/// The reason for which a command was refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The entry was committed under another leader id than its proposer's, or was stamped far ahead of the lease
+    /// clock. It was not applied, so the command can safely be sent again.
+    Inert,
+    /// The cluster has not been bootstrapped.
+    NotBootstrapped,
+    /// The lease does not exist.
+    NotFound,
+    /// The lease exists, and the command said `must_not_exist`.
+    AlreadyExists,
+    /// The lease has another revision than `if_revision`. For an acquire, it means [`Self::shards_mismatch`].
+    RevisionMismatch {
+        /// The revision of the lease.
+        current: u64,
+    },
+    /// The lease has another `renew_revision` than `if_renew_revision`: read it again, and decide anew. This is also the
+    /// answer if a [`crate::Replace`] renews a hold that the lease does not have.
+    Changed {
+        /// The `renew_revision` of the lease; 0 if it does not exist.
+        current: u64,
+    },
+    /// The lease is held or has waiters, and the command did not force the deletion.
+    InUse {
+        /// The deadline of the hold; `None` if the lease only has waiters.
+        until: Option<LeaseTime>,
+    },
+    /// The request id was used before with other parameters.
+    RequestMismatch,
+    /// The namespace has as many leases as it may have.
+    NamespaceFull {
+        /// The largest number of leases in a namespace.
+        limit: u64,
+    },
+    /// The lease has as many waiters as it may have.
+    QueueFull {
+        /// The largest number of waiters of a lease.
+        limit: u32,
+    },
+    /// More holds of the namespace ended recently than the table can remember. New acquires are refused until the
+    /// oldest of them are forgotten.
+    TooManyEnded {
+        /// The milliseconds of lease clock until there is room again.
+        retry_ms: u64,
+    },
+    /// A [`crate::Put`] or a [`crate::Replace`] would change the hold, but another holder has the lease. Or a
+    /// revocation, a yield or a forced deletion would end the placeholder of [`crate::SHARED_HOLDER`].
+    HeldByAnother {
+        /// The present holder.
+        holder: Arc<str>,
+        /// The token of the present hold.
+        token: u64,
+        /// The milliseconds of lease clock until the present hold ends, unless it is renewed.
+        left_ms: u64,
+    },
+    /// A [`crate::Put`] or a [`crate::Replace`] would grant the lease, but it is free and has waiters, who come first.
+    WaitedFor {
+        /// The number of waiters.
+        waiters: u32,
+    },
+    /// The command would exceed a quota that came with it.
+    QuotaExceeded {
+        /// The owner of the quota.
+        scope: QuotaScope,
+        /// The thing of which there would be too much.
+        kind: QuotaKind,
+        /// The quota.
+        limit: u64,
+    },
+}
+
+impl Refusal {
+    /// Returns the refusal of an acquire that names another number of shards than the one with which its lease is in use.
+    /// That number is 0 for a lease that is no group. Programs match on all variants, so this is one that no acquire
+    /// gets otherwise.
+    #[must_use]
+    pub fn shards_mismatch(in_use: u32) -> Self {
+        Self::RevisionMismatch { current: in_use.into() }
+    }
+}
+
+/// The owner of a [`crate::Quota`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum QuotaScope {
+    /// The principal that sent the command.
+    Principal,
+    /// The namespace of the lease.
+    Namespace,
+}
+
+/// The thing that a [`crate::Quota`] limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum QuotaKind {
+    /// The number of leases.
+    Leases,
+    /// The bytes of the leases.
+    Bytes,
+    /// The number of places in queues.
+    Waiters,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_end_reason_can_be_read_back_from_its_number() {
+        let known: Vec<u8> = (0..=u8::MAX).filter(|number| EndReason::from_number(*number).is_some()).collect();
+        assert_eq!(known, (1..=9).collect::<Vec<_>>());
+        for number in known {
+            assert_eq!(EndReason::from_number(number).map(|reason| reason as u8), Some(number));
+        }
+    }
+}
