@@ -11,7 +11,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A replica does not answer, or is missing among the targets. Start it, or replace it.
+          summary: A replica does not respond, or is missing from the targets. Start it, or replace it.
       # The three lines are for too few voters that are ready, for none that answers, and for targets that are gone.
       # Replicas before 0.1.4 do not say whether they vote.
       - alert: TenureNoMajority
@@ -22,7 +22,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No majority of the replicas serves, or Prometheus does not reach them. Start the missing ones.
+          summary: The cluster has no quorum of serving replicas, or Prometheus cannot reach them. Start the missing ones.
       # An alert is a series with the label of its job too, so this one begins only when TenureNoMajority has ended.
       - alert: TenureNoTargets
         expr: absent({job=~".*tenure.*"}) and absent(tenure_ready)
@@ -35,7 +35,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The replica knows no raft leader. Check its links to the others.
+          summary: The replica has no Raft leader. Check its links to the others.
       # It is silent while TenureNoMajority says more.
       - alert: TenureReplicaNotReady
         expr: tenure_ready == 0 unless on (job) ALERTS{alertname="TenureNoMajority"}
@@ -56,7 +56,7 @@ groups:
           or max by (job, namespace, exported_namespace, name) (tenure_election_recent_changes{planned="true"}) >= 10
         labels: { severity: warning }
         annotations:
-          summary: An election has lost its leader again and again in the last 10 minutes. Run `tenure why NAME`.
+          summary: An election has lost its leader repeatedly in the last 10 minutes. Run `tenure why NAME`.
       - alert: TenureManyNodesGone
         expr: |
           sum by (job) (increase(tenure_lease_ends_total{kind="node",cause=~"expired|died"}[5m])) >= 3
@@ -69,7 +69,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The raft leader changes often. The disk or the network is too slow for the timing.
+          summary: The Raft leader changes often. The disk or the network is too slow for the Raft timing settings.
       # The minimum keeps the alert through a change of raft leader.
       - alert: TenureMemberUnhealthy
         expr: min by (job, node) (tenure_member_healthy) == 0
@@ -82,7 +82,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: A sync of the log does not end, and the replica takes no part in Raft. Repair the disk, or replace the replica.
+          summary: A log sync is stuck, and the replica takes no part in Raft. Repair the disk, or replace the replica.
       - alert: TenureDiskNearlyFull
         expr: tenure_disk_free_bytes < 2 * tenure_disk_needed_bytes
         for: 5m
@@ -98,14 +98,14 @@ groups:
         expr: increase(tenure_log_lines_lost_total[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: The replica loses log lines. Look at the program or the file that gets its standard error.
+          summary: The replica loses log lines. Check the program or file that receives its standard error.
       # A member that has never answered this raft leader has a lag, but no time of contact.
       - alert: TenurePeerSilent
         expr: tenure_peer_last_contact_seconds > 1 or (tenure_peer_lag_entries unless tenure_peer_last_contact_seconds)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A member does not answer the raft leader. Run `tenure cluster health`.
+          summary: A member does not respond to the Raft leader. Run `tenure cluster health`.
       - alert: TenurePeerBehind
         expr: tenure_peer_lag_entries > 1000
         for: 10m
@@ -129,7 +129,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Entries of the raft leader are not committed. Check its links to the others.
+          summary: The Raft leader's entries are not being committed. Check its links to the others.
       - alert: TenureDiskSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(tenure_log_sync_duration_seconds_bucket[5m]))) > 0.05
         for: 10m
@@ -147,7 +147,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Leases expire more than 20 ms late. Look at the time of commits.
+          summary: Leases expire more than 20 ms late. Check the commit latency.
       - alert: TenureLeaseClockSlow
         expr: deriv(tenure_lease_clock_seconds[5m]) < 0.99 and min_over_time(tenure_leases_held[5m]) > 0
         for: 10m
@@ -182,7 +182,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The newest backup is older than twice its interval. Read the raft leader's log.
+          summary: The newest backup is older than twice its interval. Read the Raft leader's log.
       # Authorities renew when a third or more is left. For a replica that reports no start, the two weeks decide alone.
       - alert: TenureCertificateExpiresSoon
         expr: |
@@ -192,7 +192,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A certificate is in the last quarter of its life, and ends within two weeks. Replace it.
+          summary: A certificate is in the last quarter of its lifetime, and expires within two weeks. Replace it.
       - alert: TenureRevocationListOutdated
         expr: tenure_revocation_list_expiry_seconds < time()
         for: 5m
@@ -224,7 +224,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: Lines of the audit are lost. Check that its path is writable, and its disk fast enough.
+          summary: Audit log records are being lost. Check that its path is writable, and its disk fast enough.
   # These alerts are for those who own jobs and shards. Only ready replicas count, because every job looks overdue to
   # one that is cut off. The second line of each is for trouble beyond the 100 leases that have series of their own.
   # Prometheus renames the label `namespace` to `exported_namespace` if the target has one too, as in Kubernetes.
@@ -245,7 +245,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: A run was missed, has not begun, or does not end. `tenure get` says which. Repeat, acknowledge or cancel it.
+          summary: A run was missed, has not started, or has not finished. `tenure get` says which. Rerun, acknowledge or cancel it.
       - alert: TenureJobWithoutRunner
         expr: |
           max by (job, namespace, exported_namespace, name) (tenure_job_trouble{state="without_runner"} and on (job, instance) tenure_ready == 1)
@@ -272,7 +272,7 @@ groups:
           )[15m:30s]) >= 10
         labels: { severity: warning }
         annotations:
-          summary: Shards fail again and again. `tenure groups -A` names the group, and `tenure history` says how.
+          summary: Shards fail repeatedly. `tenure groups -A` names the group, and `tenure history` says how.
       - alert: TenureWorkerLeftOut
         expr: |
           count_over_time((

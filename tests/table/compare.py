@@ -20,11 +20,14 @@ ROOT = Path(__file__).resolve().parents[2]
 WORK = (ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target")).resolve() / "table-comparison"
 
 RELEASE_0_1_5 = "4de87a1b55435ae31b852d4ec98520aa9f823a11"
+BEFORE_RESTRUCTURING = "31fae5c228ac615db3c1f9dd62fa547accbf9278"
 # The commit that defines each cluster version. A table without a version has 0.
 REFERENCES = {
     **dict.fromkeys(range(11), RELEASE_0_1_5),
-    11: "31fae5c228ac615db3c1f9dd62fa547accbf9278",
+    11: BEFORE_RESTRUCTURING,
 }
+# Cargo.toml explains these.
+FEATURES = {RELEASE_0_1_5: "release-0-1-5,public-end-reasons", BEFORE_RESTRUCTURING: "public-end-reasons"}
 
 # Each of these deliberate bugs changes one rule. The comparison must notice it under this cluster version.
 CHANGED_RULES = {
@@ -56,6 +59,7 @@ path = "{root}/tests/table/src/main.rs"
 
 [features]
 release-0-1-5 = []
+public-end-reasons = []
 
 [dependencies]
 hashbrown = {{ version = "{hashbrown[version]}", default-features = false }}
@@ -91,8 +95,7 @@ def build_reference(commit: str) -> Path:
     if archive.returncode != 0:
         sys.exit(f"commit {commit} is missing from this checkout: run `git fetch --unshallow`")
     subprocess.run(["tar", "--extract", "--directory", source], input=archive.stdout, check=True)
-    features = ["--features", "release-0-1-5"] if commit == RELEASE_0_1_5 else []
-    return build(commit[:7], source / "lease", *features)
+    return build(commit[:7], source / "lease", "--features", FEATURES.get(commit, ""))
 
 
 @dataclass(frozen=True)
@@ -164,6 +167,9 @@ def main() -> int:
         version = CHANGED_RULES[bug]
         # The seed is fixed, so that this needs no luck.
         expected = references[REFERENCES[version]].digests(version, 1, 50_000)
+        if Table(with_bugs).digests(version, 1, 50_000) != expected:
+            print(f"{bug}: the table differs even without this bug", flush=True)
+            return False
         episode = first_difference(expected, Table(with_bugs, bug).digests(version, 1, 50_000))
         print(f"{bug}: " + ("NOT noticed" if episode is None else f"noticed in episode {episode}"), flush=True)
         return episode is not None

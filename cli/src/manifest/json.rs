@@ -84,7 +84,7 @@ impl Reader<'_, '_> {
         for_each_member(source, line, &mut |key, source| {
             let value = self.node(source, depth + 1, (depth == 0).then_some((&pairs, &key)))?;
             if let Some(first) = lines_of_keys.insert(key.clone(), value.line) {
-                let message = format!("the key {key:?} appears twice, first in line {first}");
+                let message = format!("the key {key:?} appears twice, first on line {first}");
                 return Err(Failed::Content(Wrong::at(value.line, message)));
             }
             pairs.push((Key { line: value.line, text: key }, value));

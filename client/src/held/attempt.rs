@@ -178,6 +178,7 @@ impl LeaseAttempt {
                     let now = now();
                     return Ok(Some(Step::Held(self.held(lease.token, now, self.duration, yield_in))));
                 }
+                // A grant from the queue may be used at once, if the caller has chosen that and enough time is left.
                 if let Some(valid_for) = convert::duration(valid_for)
                     && !self.terms.claim_first
                     && may_act_before_claim(
@@ -190,11 +191,12 @@ impl LeaseAttempt {
                     let claim = FirstRenewal::At(now().plus(CLAIM_DELAY.min(self.terms.renew_every / 4)));
                     return Ok(Some(Step::Held(self.lease(lease.token, attempt_sent, valid_for, yield_in, claim))));
                 }
-                // After a grant that took long, little of its duration is left: renew it before relying on it.
+                // A direct grant is used at once, unless it took so long that little of its duration is left.
                 let late = now().elapsed_max(sent) > self.duration / 2;
                 if !must_renew && !late {
                     return Ok(Some(Step::Held(self.held(lease.token, sent, self.duration, yield_in))));
                 }
+                // Any other grant is renewed before the caller relies on it. This is the default after a wait.
                 self.state = State::Claiming(lease.token, now());
                 Ok(None)
             }
@@ -292,7 +294,11 @@ impl LeaseAttempt {
         let urgency = claim_urgency(self.duration, timeout.saturating_sub(self.since(granted)));
         let answer = self.keepalive.stream().renew(vec![RenewItem { token, ..RenewItem::default() }], urgency).await;
         let may_retry = self.since(granted) < timeout && !self.is_past_deadline();
-        match answer.map(|Answered { response, sent }| Some((response.results.into_iter().next()?.result?, sent))) {
+        let first_result = answer.map(|Answered { response, sent }| {
+            let first = response.results.into_iter().next()?;
+            Some((first.result?, sent))
+        });
+        match first_result {
             Ok(Some((renew_result::Result::Renewed(renewed), sent))) => {
                 let duration = convert::duration(renewed.duration).unwrap_or_default();
                 let latency = self.since(sent);

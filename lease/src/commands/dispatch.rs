@@ -18,6 +18,9 @@ use crate::{
 
 /// Tells whether a command runs before the timers of its entry. These are the commands by which a client keeps or gives
 /// up what it has, which must not be overtaken by the expiry that they prevent.
+///
+/// A `Detach` runs after the timers, so a waiter can be granted a lease in the entry that detaches it. The grant then
+/// expires unclaimed, unless the client reconnects in time.
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) const fn runs_before_timers(command: &Command) -> bool {
     match command {

@@ -57,7 +57,7 @@ impl<'a> Context<'a> {
         self.steps_left = self.steps_left.saturating_sub(steps);
     }
 
-    /// Tells the Raft leader that work is left, so that it proposes another entry at once.
+    /// Reports that work is left for the next entry. The server sees that from the overdue `LeaseTable::next_timer`.
     pub(crate) const fn defer(&mut self) {
         self.applied.more_expiries = true;
     }
@@ -82,7 +82,7 @@ impl<'a> Context<'a> {
     /// Records the event of the newest change, for watches. `ended` is the hold that the change has ended, if any.
     pub(crate) fn record(&mut self, kind: EventKind, lease: LeaseView, ended: Option<Hold>) {
         let revision = self.store.counter;
-        assert!(self.store.tail.newest().is_none_or(|newest| newest < revision), "every change has one event");
+        assert!(self.store.tail.newest().is_none_or(|newest| newest < revision), "a change has at most one event");
         let previous_labels = self.previous_labels.take();
         let event = lease.map(|lease| Arc::new(Event { revision, kind, lease, ended, previous_labels }));
         self.store.tail.push(event.clone());

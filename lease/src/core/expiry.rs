@@ -15,7 +15,7 @@ pub(crate) fn expire(cx: &mut Context<'_>, slot: Slot) {
     let yield_at = cx.store.cold(slot).extra().yield_at;
     cx.applied.first_expired.get_or_insert(hot.deadline);
     let reason = if hot.unclaimed {
-        dismiss_unresponsive_waiter(cx, slot);
+        dismiss_persistent_waiter(cx, slot);
         EndReason::Unclaimed
     } else if yield_at.is_some_and(|at| at <= hot.deadline) {
         // The holder could not have renewed, because its drain time was over.
@@ -28,8 +28,9 @@ pub(crate) fn expire(cx: &mut Context<'_>, slot: Slot) {
 
 /// Expires the hold of a lease if its deadline has passed.
 ///
-/// Every command that runs after the timers calls this first. One entry runs only so many timers, so after a mass
-/// expiry the timer of this lease may still be pending, and the command would see a holder that is overdue.
+/// Commands that run after the timers call this before they look at a holder. One entry runs only so many timers, so
+/// after a mass expiry the timer of this lease may still be pending, and the command would see a holder that is
+/// overdue.
 pub(crate) fn expire_if_due(cx: &mut Context<'_>, slot: Slot) {
     let hot = cx.store.hot(slot);
     if hot.held && cx.store.has_passed(hot.deadline) {
@@ -37,9 +38,9 @@ pub(crate) fn expire_if_due(cx: &mut Context<'_>, slot: Slot) {
     }
 }
 
-/// Removes the waiter that has not claimed a grant, if it is still in the queue. Only a persistent waiter is, and it
-/// would be granted the same sublease again and again.
-fn dismiss_unresponsive_waiter(cx: &mut Context<'_>, slot: Slot) {
+/// Removes a persistent waiter that has not claimed its grant, or it would be granted the same sublease again and
+/// again. An ordinary waiter has left the queue at its grant.
+fn dismiss_persistent_waiter(cx: &mut Context<'_>, slot: Slot) {
     let parent = cx.store.queue_of(slot);
     if let Some(claim) = cx.store.cold(slot).extra().claim
         && cx.store.waiter(parent, claim.waiter).is_some()

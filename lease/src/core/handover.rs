@@ -4,6 +4,16 @@
 //! is granted a free lease. [`reconcile`] takes such steps until none is left. [`end_hold`] ends a hold and reconciles
 //! in the same change, so a release, a revocation and an expiry all reach the next waiter in the same way.
 //!
+//! For an ordinary lease with a waiter, the calls are:
+//!
+//! ```text
+//! end_hold              takes the revision of the change
+//!   holds::close        ends the old hold
+//!   take_steps          next_step finds the waiter
+//!     grant_and_notify  reuses the revision, which becomes the new token
+//!       holds::begin    starts the new hold, and records the one event of the change
+//! ```
+//!
 //! **Invariant**: whatever ends a hold, or adds, removes, moves, detaches or attaches a waiter, reconciles the lease
 //! afterwards. So between commands, a lease either has no step to take, or has a timer for that step. In particular, a
 //! free lease has no attached waiter.
@@ -37,9 +47,16 @@ enum Step {
     /// The last sublease has ended.
     EndPlaceholder,
     /// An extension says that this waiter has nothing left to wait for.
-    Dismiss(WaiterId),
+    Dismiss(WaiterId, EndReason),
     /// An extension has work to do on this lease.
     Extension(Task),
+}
+
+impl Step {
+    /// Tells whether one lease can have any number of such steps in a row.
+    const fn can_repeat(self) -> bool {
+        !matches!(self, Self::Preempt | Self::EndPlaceholder)
+    }
 }
 
 /// The time of a step that need not wait.
@@ -60,7 +77,7 @@ pub(crate) fn end_hold(cx: &mut Context<'_>, slot: Slot, reason: EndReason, trig
 /// Ends a hold like [`end_hold`], as part of the change `revision`.
 pub(crate) fn end_hold_at(cx: &mut Context<'_>, slot: Slot, reason: EndReason, trigger: Trigger, revision: u64) {
     let parent = cx.store.queue_of(slot);
-    end_hold_only_in(cx, slot, reason, trigger, revision);
+    end_hold_without_parent(cx, slot, reason, trigger, revision);
     if parent == slot {
         return;
     }
@@ -73,7 +90,13 @@ pub(crate) fn end_hold_at(cx: &mut Context<'_>, slot: Slot, reason: EndReason, t
 }
 
 /// Ends a hold like [`end_hold_at`], but leaves the parent of a sublease as it is.
-pub(crate) fn end_hold_only_in(cx: &mut Context<'_>, slot: Slot, reason: EndReason, trigger: Trigger, revision: u64) {
+pub(crate) fn end_hold_without_parent(
+    cx: &mut Context<'_>,
+    slot: Slot,
+    reason: EndReason,
+    trigger: Trigger,
+    revision: u64,
+) {
     let hold = holds::close(cx, slot, reason, trigger, revision);
     take_steps(cx, slot, Some(EndedHold { hold, trigger }));
 }
@@ -101,17 +124,12 @@ fn take_steps(cx: &mut Context<'_>, slot: Slot, mut ended: Option<EndedHold>) {
     while let Some((step, at)) = next_step(cx.store, cx.extensions, slot)
         && at <= cx.store.clock
     {
-        // An ordinary lease takes one or two steps. A shared one may take thousands, which the entry's budget limits.
-        let may_repeat = !matches!(step, Step::Preempt | Step::EndPlaceholder);
-        if may_repeat && !is_first {
-            // A free lease goes on regardless, because it must not be left with attached waiters.
-            if cx.is_out_of_steps() && cx.store.hot(slot).held {
-                cx.defer();
+        // An ordinary lease takes one grant, which is always allowed. A shared lease may take thousands.
+        if step.can_repeat() {
+            let may_continue = is_first || spend_step(cx, slot);
+            if !may_continue {
                 break;
             }
-            cx.spend_steps(1);
-        }
-        if may_repeat {
             is_first = false;
         }
         take_step(cx, slot, step, &mut ended);
@@ -122,10 +140,21 @@ fn take_steps(cx: &mut Context<'_>, slot: Slot, mut ended: Option<EndedHold>) {
     schedule(cx.store, cx.extensions, slot);
 }
 
+/// Charges a step to the entry's budget. Returns false if the step must wait for a later entry.
+fn spend_step(cx: &mut Context<'_>, slot: Slot) -> bool {
+    // A free lease goes on regardless, because it must not be left with attached waiters.
+    if cx.is_out_of_steps() && cx.store.hot(slot).held {
+        cx.defer();
+        return false;
+    }
+    cx.spend_steps(1);
+    true
+}
+
 /// Returns the next step of a lease, and the time from which it may be taken.
 fn next_step(store: &Store, extensions: &Extensions, slot: Slot) -> Option<(Step, LeaseTime)> {
-    if let Some(id) = extensions.obsolete_waiter(store, slot) {
-        return Some((Step::Dismiss(id), NOW));
+    if let Some((id, reason)) = extensions.obsolete_waiter(store, slot) {
+        return Some((Step::Dismiss(id, reason), NOW));
     }
     // Only the first attached waiter is considered. If it does not fit, nobody overtakes it.
     if let Some((id, waiter)) = store.first_attached(slot)
@@ -181,10 +210,10 @@ fn take_step(cx: &mut Context<'_>, slot: Slot, step: Step, ended: &mut Option<En
             let hold = holds::close(cx, slot, EndReason::Released, Trigger::Command, revision);
             *ended = Some(EndedHold { hold, trigger: Trigger::Command });
         }
-        Step::Dismiss(id) => {
+        Step::Dismiss(id, reason) => {
             // While a hold is ending, the waiter leaves as part of that change.
             let waiter = if ended.is_some() { queue::take(cx, slot, id) } else { queue::dismiss(cx, slot, id) };
-            cx.notify(waiter.session, id, NoticeKind::Ended(EndReason::AlreadyDone));
+            cx.notify(waiter.session, id, NoticeKind::Ended(reason));
         }
         Step::Extension(task) => {
             if let Some(action) = cx.extensions.run_task(cx.store, slot, task) {
@@ -196,6 +225,7 @@ fn take_step(cx: &mut Context<'_>, slot: Slot, step: Step, ended: &mut Option<En
 
 /// Grants a lease to a waiter, and tells the waiter's replica. `previous` is the hold that has just ended, if one has.
 fn grant_and_notify(cx: &mut Context<'_>, slot: Slot, id: WaiterId, previous: Option<Hold>) {
+    // A handover is one change, so the new token is the revision at which the previous hold has ended.
     let revision = match &previous {
         Some(hold) => hold.end_revision,
         None => cx.store.next_revision(),

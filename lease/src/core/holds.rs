@@ -23,6 +23,7 @@ use crate::{
 /// The time within which a waiter must **claim** its grant, by renewing it for the first time.
 ///
 /// A waiter may have died just before its turn. It then blocks the queue for this time, instead of its whole duration.
+/// The exception is a waiter that has just missed a claim: the server takes it to be slow, and claims for it.
 const CLAIM_TIMEOUT_MS: u64 = 2000;
 
 /// What has ended a hold. A lease that stays free afterwards shows as expired, unless a command has ended the hold.
@@ -122,10 +123,7 @@ pub(crate) fn close(cx: &mut Context<'_>, slot: Slot, reason: EndReason, trigger
     let store = &mut *cx.store;
     let hot = *store.hot(slot);
     let process_died = trigger == Trigger::ProcessDeath;
-    let mut hold = view::present_hold(&hot, store.cold(slot)).expect("only a held lease has a hold to end");
-    hold.end_time = Some(cx.wall);
-    hold.end_reason = Some(reason.released());
-    hold.end_revision = revision;
+    let hold = view::ended_hold(&hot, store.cold(slot), reason, cx.wall, revision);
     cx.applied.closed.push(ClosedHold {
         token: hot.token,
         end_revision: revision,

@@ -5,7 +5,7 @@
 //! of the change that granted it, so tokens only grow.
 //!
 //! These files are plain functions, and each file calls only those listed after it in ARCHITECTURE.md. They reach the
-//! optional features only through the hooks of `Extensions`, which have no effect on an ordinary lease.
+//! optional features only through the hooks of `Extensions`, which never affect who holds an ordinary lease.
 
 pub(crate) mod acquire;
 pub(crate) mod context;

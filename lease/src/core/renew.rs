@@ -73,7 +73,7 @@ pub(crate) fn extend(cx: &mut Context<'_>, slot: Slot, duration_ms: Option<u32>,
     duration_ms
 }
 
-/// Notes the first renewal of a grant from the queue, which proves that the waiter's client has received it.
+/// Notes the first renewal of a grant from the queue. The hold now has its full duration, like any other.
 fn claim(cx: &mut Context<'_>, slot: Slot) {
     cx.store.slots.hot_mut(slot).unclaimed = false;
     cx.store.slots.cold_mut(slot).change_extra(|extra| extra.claim = None);

@@ -102,7 +102,7 @@ pub(crate) fn respond_queued(cx: &mut Context<'_>, slot: Slot, id: WaiterId) -> 
 }
 
 /// Ties an unclaimed grant to the session through which its client came back, so that the end of the old stream cannot
-/// end the hold.
+/// end the hold under `Rules::detach_ends_unclaimed_hold`.
 fn move_claim(store: &mut Store, slot: Slot, session: SessionId) {
     if let Some(claim) = store.cold(slot).extra().claim
         && claim.session != session

@@ -55,9 +55,10 @@ impl Extensions {
         self.shards.set_missed(store, slot, 0);
     }
 
-    /// Returns a waiter that has nothing left to wait for.
-    pub(crate) fn obsolete_waiter(&self, store: &Store, slot: Slot) -> Option<WaiterId> {
-        self.jobs.waiter_of_finished_run(store, slot)
+    /// Returns a waiter that has nothing left to wait for, and the reason to tell it.
+    pub(crate) fn obsolete_waiter(&self, store: &Store, slot: Slot) -> Option<(WaiterId, EndReason)> {
+        let id = self.jobs.waiter_of_finished_run(store, slot)?;
+        Some((id, EndReason::AlreadyDone))
     }
 }
 

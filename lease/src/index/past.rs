@@ -46,7 +46,7 @@ impl PastHold {
             token: hold.token,
             acquire_time: hold.acquire_time,
             end_time,
-            end_reason: EndReason::from_released(hold.end_reason?, hold.token),
+            end_reason: EndReason::from_public(hold.end_reason?, hold.token),
             end_revision: hold.end_revision,
             due_time: facts.due_time.and_then(|due| NonZeroU64::new(due.0)),
             is_done: facts.is_done,
@@ -61,7 +61,7 @@ impl PastHold {
             token: self.token,
             acquire_time: self.acquire_time,
             end_time: Some(self.end_time),
-            end_reason: Some(self.end_reason.released()),
+            end_reason: Some(self.end_reason.to_public()),
             end_revision: self.end_revision,
         }
     }

@@ -4,7 +4,11 @@ use super::{
     past::PastHold,
     slots::{Cold, Hot},
 };
-use crate::types::{Hold, HoldFacts, Lease, LeaseState, LeaseTime, Standing, digest::uid, engine::LeaseView};
+use crate::types::{
+    Hold, HoldFacts, Lease, LeaseState, LeaseTime, Standing, UnixMillis,
+    digest::uid,
+    engine::{EndReason, LeaseView},
+};
 
 pub(crate) const fn state(hot: &Hot) -> LeaseState {
     match (hot.held, hot.expired) {
@@ -73,6 +77,12 @@ pub(crate) fn present_hold(hot: &Hot, cold: &Cold) -> Option<Hold> {
         end_reason: None,
         end_revision: 0,
     })
+}
+
+/// Returns the public record of a hold that ends in the change `revision`.
+pub(crate) fn ended_hold(hot: &Hot, cold: &Cold, reason: EndReason, wall: UnixMillis, revision: u64) -> Hold {
+    let hold = present_hold(hot, cold).expect("only a held lease has a hold to end");
+    Hold { end_time: Some(wall), end_reason: Some(reason.to_public()), end_revision: revision, ..hold }
 }
 
 /// Returns the facts about the present hold of a lease. No due time that is done is granted, so one that is done now was

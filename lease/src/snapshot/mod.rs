@@ -1,79 +1,24 @@
 //! Frozen tables and their versioned file format. The format is little-endian and written by hand; equal tables give
 //! equal bytes.
 
+mod format;
+mod frozen;
 mod read;
 mod reader;
 mod work;
 mod write;
+mod writer;
 
 use std::{
     collections::BTreeMap,
     io::{self, Write as _},
-    sync::Arc,
 };
 
-use crate::{
-    index::{
-        ended::FrozenEnded,
-        queue::Queue,
-        session::Session,
-        slots::{Slot, Slots},
-        tail::Tail,
-    },
-    jobs::DeletedPause,
-    shards::GroupHealth,
-    table::LeaseTable,
-    types::{LeaseTime, Limits, SessionId, digest::Digest},
-};
+pub use format::RestoreError;
+use format::{FORMAT_WITHOUT_ATTACHMENTS, FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION};
+pub use frozen::Frozen;
 
-/// The format of tables without principals. The first release reads no other.
-const FORMAT_WITHOUT_PRINCIPALS: u32 = 1;
-/// The format of tables in which a principal has ever done anything, but no lease has had an attachment.
-const FORMAT_WITHOUT_ATTACHMENTS: u32 = 2;
-/// The format of tables in which a lease has ever had an attachment, but that know no cluster version.
-const FORMAT_WITHOUT_VERSION: u32 = 3;
-/// The format of tables that know their cluster version, since when each waiter waits, and the order of holder data.
-const FORMAT_WITHOUT_NUMBERS: u32 = 4;
-/// The format of tables that tell numbered requests from others, and have subleases, yields, shards and runs.
-const FORMAT_WITH_TERMS: u32 = 5;
-/// The format of tables that have results, job records and the health of groups.
-const FORMAT_WITH_WORK: u32 = 6;
-/// The format of tables whose jobs have accounts.
-const FORMAT_WITH_ACCOUNTS: u32 = 7;
-/// The format of tables that have provisional accounts and the pauses of deleted jobs.
-const FORMAT_WITH_RELAXED_JOBS: u32 = 8;
-/// The format of tables of cluster version 11. Its layout is that of format 8, but earlier releases must not load it.
-const FORMAT_OF_VERSION_11: u32 = 9;
-/// The newest format.
-const FORMAT: u32 = FORMAT_OF_VERSION_11;
-/// The mark that follows the table, and again the additions. Without it, a file that lost its end could be read as a
-/// smaller table.
-const END: u32 = 0x454e_4454;
-/// The byte that begins the additions: the data after the first [`END`], which early versions of Tenure do not know.
-/// They stop reading at that mark, and their snapshots end there. So do those of a table that follows their rules.
-const ADDITIONS: u8 = 1;
-
-/// A table at one revision. [`LeaseTable::freeze`] makes it cheaply; writing it is slow and meant for another thread.
-#[derive(Debug)]
-pub struct Frozen {
-    /// The version of the format in which this table is written. It follows from the table, so that equal tables have
-    /// equal hashes whatever build they are in.
-    format: u32,
-    version: u32,
-    first_rules: bool,
-    bootstrapped: bool,
-    clock: LeaseTime,
-    counter: u64,
-    limits: Limits,
-    slots: Slots,
-    queues: BTreeMap<Slot, Arc<Queue>>,
-    health: BTreeMap<Slot, Arc<GroupHealth>>,
-    deleted_pauses: Vec<DeletedPause>,
-    /// The sessions without their waiters, which are in `queues`.
-    sessions: Vec<(SessionId, Session)>,
-    ended: FrozenEnded,
-    tail: Tail,
-}
+use crate::{index::session::Session, table::LeaseTable, types::digest::Digest};
 
 impl Frozen {
     /// Returns a hash that is equal for equal tables, whatever their histories. It reads every lease.
@@ -110,20 +55,6 @@ impl Frozen {
         }
         w.flush()
     }
-}
-
-/// The reasons for which a table cannot be restored.
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
-    /// The reader failed, or the data ended early.
-    #[error("cannot read the snapshot: {0}")]
-    Io(#[from] io::Error),
-    /// The format is newer than this build. The fields are the format of the snapshot and the newest known one.
-    #[error("the snapshot has format {0}, but this build reads only formats up to {1}: use a newer tenured")]
-    Version(u32, u32),
-    /// The data was not written by [`Frozen::write_to`], or has changed since.
-    #[error("the snapshot is damaged: {0}")]
-    Damaged(&'static str),
 }
 
 impl LeaseTable {

@@ -7,8 +7,10 @@ use std::{
 };
 
 use super::{
-    ADDITIONS, END, FORMAT, FORMAT_WITH_RELAXED_JOBS, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS,
-    FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, RestoreError,
+    format::{
+        ADDITIONS, END, FORMAT, FORMAT_WITH_RELAXED_JOBS, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS,
+        FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, RestoreError,
+    },
     reader::{Reader, Result, check},
     work::Stored,
 };
@@ -350,7 +352,7 @@ impl Reader<'_> {
             namespace: NO_NAMESPACE,
             request,
             token,
-            reason: EndReason::from_released(reason, token),
+            reason: EndReason::from_public(reason, token),
             fingerprint: self.u64()?,
             ended_at: LeaseTime(self.u64()?),
         })

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, io::Read, num::NonZeroU64, sync::Arc};
 
-use super::{FORMAT_WITHOUT_PRINCIPALS, RestoreError};
+use super::format::{FORMAT_WITHOUT_PRINCIPALS, RestoreError};
 use crate::{
     index::attachments::SharedParts,
     types::{EndReason, Labels, LeaseTime, UnixMillis, digest::RequestKey},
@@ -40,7 +40,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn due_time(&mut self) -> Result<NonZeroU64> {
-        self.u64()?.try_into().map_err(|_| RestoreError::Damaged("a due time is 0"))
+        self.u64()?.try_into().map_err(|_| RestoreError::Damaged("a scheduled time is 0"))
     }
 
     pub(super) fn principal(&mut self) -> Result<Option<Arc<str>>> {
@@ -50,7 +50,7 @@ impl<'a> Reader<'a> {
     pub(super) fn reason(&mut self) -> Result<Option<EndReason>> {
         let number = self.u8()?;
         let reason = EndReason::from_number(number);
-        check(number == 0 || reason.is_some(), "a hold has an unknown end reason")?;
+        check(number == 0 || reason.is_some(), "an end reason is unknown")?;
         Ok(reason)
     }
 

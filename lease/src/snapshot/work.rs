@@ -8,9 +8,9 @@ use std::{
 };
 
 use super::{
-    FORMAT_WITH_ACCOUNTS, FORMAT_WITH_RELAXED_JOBS, FORMAT_WITH_WORK, RestoreError,
+    format::{FORMAT_WITH_ACCOUNTS, FORMAT_WITH_RELAXED_JOBS, FORMAT_WITH_WORK, RestoreError},
     reader::{Reader, Result, check},
-    write,
+    writer,
 };
 use crate::{
     jobs::DeletedPause,
@@ -42,9 +42,9 @@ macro_rules! stored {
         }));
     };
     (enum $name:ident: $($variant:ident = $number:literal)+) => {
-        stored!($name, |it, w, _format| write::u8(w, match it { $(Self::$variant => $number),+ }), |r| match r.u8()? {
+        stored!($name, |it, w, _format| writer::u8(w, match it { $(Self::$variant => $number),+ }), |r| match r.u8()? {
             $($number => Ok(Self::$variant),)+
-            _ => Err(RestoreError::Damaged("a shard, a worker or a due time has an unknown state")),
+            _ => Err(RestoreError::Damaged("a shard, a worker or a scheduled run has an unknown state")),
         });
     };
     ($name:ty $(where $($generic:ident $(: $bound:ident)?)+)?, |$it:ident, $w:ident, $format:ident| $write:expr, |$r:ident| $read:expr) => {
@@ -96,22 +96,22 @@ stored!(
     }
 );
 
-stored!(bool, |it, w, _format| write::flag(w, *it), |r| r.flag());
-stored!(u32, |it, w, _format| write::u32(w, *it), |r| r.u32());
-stored!(i32, |it, w, _format| write::u32(w, it.cast_unsigned()), |r| r.u32().map(u32::cast_signed));
-stored!(u64, |it, w, _format| write::u64(w, *it), |r| r.u64());
+stored!(bool, |it, w, _format| writer::flag(w, *it), |r| r.flag());
+stored!(u32, |it, w, _format| writer::u32(w, *it), |r| r.u32());
+stored!(i32, |it, w, _format| writer::u32(w, it.cast_unsigned()), |r| r.u32().map(u32::cast_signed));
+stored!(u64, |it, w, _format| writer::u64(w, *it), |r| r.u64());
 stored!(UnixMillis, |it, w, format| it.0.write(w, format), |r| r.u64().map(Self));
 stored!(LeaseTime, |it, w, format| it.0.write(w, format), |r| r.u64().map(Self));
 stored!(WaiterId, |it, w, format| it.0.write(w, format), |r| r.u64().map(Self));
-stored!(Arc<str>, |it, w, _format| write::text(w, it), |r| r.shared_text());
+stored!(Arc<str>, |it, w, _format| writer::text(w, it), |r| r.shared_text());
 stored!(Arc<T> where T, |it, w, format| T::write(it, w, format), |r| T::read(r).map(Self::new));
-stored!(Option<T> where T, |it, w, format| write::optional(w, it.as_ref(), |w, it| it.write(w, format)), |r| r.optional(T::read));
+stored!(Option<T> where T, |it, w, format| writer::optional(w, it.as_ref(), |w, it| it.write(w, format)), |r| r.optional(T::read));
 stored!(Vec<T> where T, |it, w, format| {
-    write::u32(w, it.len() as u32)?;
+    writer::u32(w, it.len() as u32)?;
     it.iter().try_for_each(|one| one.write(w, format))
 }, |r| (0..r.u32()?).map(|_| T::read(r)).collect());
 stored!(BTreeMap<K, V> where K: Ord V, |it, w, format| {
-    write::u32(w, it.len() as u32)?;
+    writer::u32(w, it.len() as u32)?;
     it.iter().try_for_each(|(key, value)| key.write(w, format).and_then(|()| value.write(w, format)))
 }, |r| {
     let pairs = (0..r.u32()?).map(|_| Ok((K::read(r)?, V::read(r)?))).collect::<Result<Vec<_>>>()?;

@@ -6,8 +6,13 @@ use std::{
 };
 
 use super::{
-    ADDITIONS, END, FORMAT_WITH_RELAXED_JOBS, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS,
-    FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, Frozen, work::Stored,
+    format::{
+        ADDITIONS, END, FORMAT_WITH_RELAXED_JOBS, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS,
+        FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION,
+    },
+    frozen::Frozen,
+    work::Stored,
+    writer::{bytes, flag, optional, text, u8, u32, u64, wall},
 };
 use crate::{
     index::{
@@ -18,7 +23,7 @@ use crate::{
         slots::{Cold, Hot},
     },
     types::{
-        Attachment, Hold, Labels, Lease, LeaseState, UnixMillis,
+        Attachment, Hold, Labels, Lease, LeaseState,
         digest::{Numbered, RequestKey},
         engine::EventView,
     },
@@ -252,7 +257,7 @@ fn options(w: &mut impl Write, format: u32, options: &RequestOptions) -> Result<
 fn ended(w: &mut impl Write, ended: &Ended) -> Result<()> {
     request(w, ended.request)?;
     u64(w, ended.token)?;
-    u8(w, ended.reason.released() as u8)?;
+    u8(w, ended.reason.to_public() as u8)?;
     u64(w, ended.fingerprint)?;
     u64(w, ended.ended_at.0)
 }
@@ -325,42 +330,4 @@ fn labels(w: &mut impl Write, labels: &Labels) -> Result<()> {
 fn request(w: &mut impl Write, request: RequestKey) -> Result<()> {
     u64(w, request.0[0])?;
     u64(w, request.0[1])
-}
-
-pub(super) fn optional<W: Write, T>(
-    w: &mut W,
-    value: Option<&T>,
-    write: impl FnOnce(&mut W, &T) -> Result<()>,
-) -> Result<()> {
-    flag(w, value.is_some())?;
-    value.map_or(Ok(()), |value| write(w, value))
-}
-
-fn wall(w: &mut impl Write, wall: &UnixMillis) -> Result<()> {
-    u64(w, wall.0)
-}
-
-pub(super) fn text(w: &mut impl Write, text: &str) -> Result<()> {
-    bytes(w, text.as_bytes())
-}
-
-fn bytes(w: &mut impl Write, bytes: &[u8]) -> Result<()> {
-    u32(w, u32::try_from(bytes.len()).map_err(|_| std::io::ErrorKind::FileTooLarge)?)?;
-    w.write_all(bytes)
-}
-
-pub(super) fn flag(w: &mut impl Write, flag: bool) -> Result<()> {
-    u8(w, u8::from(flag))
-}
-
-pub(super) fn u8(w: &mut impl Write, number: u8) -> Result<()> {
-    w.write_all(&[number])
-}
-
-pub(super) fn u32(w: &mut impl Write, number: u32) -> Result<()> {
-    w.write_all(&number.to_le_bytes())
-}
-
-pub(super) fn u64(w: &mut impl Write, number: u64) -> Result<()> {
-    w.write_all(&number.to_le_bytes())
 }

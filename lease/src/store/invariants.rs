@@ -62,7 +62,7 @@ impl Store {
         timers.sort_unstable();
         assert!(self.timers.keys().eq(timers.iter()), "the table has exactly the timers that its state requires");
         let revisions = self.tail.events().iter().map(|event| event.revision);
-        assert!(revisions.is_sorted_by(|one, next| one < next), "every change has one event");
+        assert!(revisions.is_sorted_by(|one, next| one < next), "a change has at most one event");
     }
 
     fn check_lease(&self, slot: Slot) {

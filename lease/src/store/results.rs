@@ -1,4 +1,4 @@
-//! Stores the results that holders report, in the [`Work`] of their lease. Only the extensions use this.
+//! Stores the results that holders report, in the [`Work`] of their lease. No rule of the core reads them.
 
 use std::sync::Arc;
 

@@ -9,7 +9,8 @@
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
     pub(crate) version: u32,
-    /// The snapshot format. Without a version, it is the oldest format that can store what the table contains.
+    /// The snapshot format, as `snapshot/format.rs` names it. Without a version, it is the oldest format that can store
+    /// what the table contains.
     pub(crate) snapshot_format: Option<u32>,
 
     // The core.
@@ -19,7 +20,8 @@ pub(crate) struct Rules {
     pub(crate) stores_wait_start: bool,
     /// A hold stores the sequence number of its holder data, so that a late update cannot replace a newer one.
     pub(crate) orders_holder_data: bool,
-    /// A request id of the form `tenure.dev/CLIENT/NUMBER/...` is remembered by its client's highest number.
+    /// A request id of the form `tenure.dev/CLIENT/NUMBER/...` is numbered: when too many have ended, the table keeps
+    /// only each client's highest number.
     pub(crate) numbers_requests: bool,
     /// A waiter loses a grant that it has not claimed yet when its stream ends.
     pub(crate) detach_ends_unclaimed_hold: bool,
@@ -27,7 +29,7 @@ pub(crate) struct Rules {
     pub(crate) stores_last_renewal: bool,
     /// A hold that reclaims another has at least that hold's deadline.
     pub(crate) reclaim_inherits_deadline: bool,
-    /// Until its first renewal, a hold that has reclaimed another can be released only by its token.
+    /// Until its first renewal, a hold that has reclaimed another ends neither by its request id nor as undelivered.
     pub(crate) protects_unrenewed_reclaim: bool,
     /// A named successor outranks, and so may preempt, any later holder.
     pub(crate) successor_preempts: bool,
@@ -66,13 +68,13 @@ pub(crate) struct Rules {
     pub(crate) divides_all_shards: bool,
     /// The holder data that a worker's shards will have counts against quotas from the time at which it joins.
     pub(crate) reserves_shard_data: bool,
-    /// A shard that is released unasked and without a result has failed if it was held for less than this.
+    /// A shard that is released unasked and without a result gets a strike if it was held for less than this.
     pub(crate) early_release_ms: u64,
     /// Any later release of that kind counts as a success.
     pub(crate) late_release_is_success: bool,
     /// A group is also missed when a shard expires after the last worker has left.
     pub(crate) expiry_marks_group_missed: bool,
-    /// After a failure, a worker must hold a shard for twice as long as the failed hold to count as healthy.
+    /// After a failure, a worker must hold a shard for up to twice as long as the failed hold to count as healthy.
     pub(crate) scales_proof_of_health: bool,
     /// A shard that is released after a short hold without a result goes to the next worker.
     pub(crate) rotates_short_holds: bool,

@@ -90,7 +90,7 @@ fn revoke_subleases(cx: &mut Context<'_>, parent: Slot) -> u32 {
     for slot in held {
         longest_ms = longest_ms.max(promised_ms(cx.store, slot));
         let revision = cx.store.next_revision();
-        handover::end_hold_only_in(cx, slot, EndReason::Revoked, Trigger::Command, revision);
+        handover::end_hold_without_parent(cx, slot, EndReason::Revoked, Trigger::Command, revision);
     }
     longest_ms
 }

@@ -2,7 +2,7 @@
 //! describe the fields.
 #![allow(missing_docs, reason = "the protocol has the documentation")]
 
-use super::UnixMillis;
+use super::time::UnixMillis;
 
 /// The number of records that a job keeps.
 const MAX_RECORDS: usize = 8;

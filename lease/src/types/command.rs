@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use super::{Labels, LeaseKey, LeaseTime, UnixMillis};
+use super::{
+    key::{Labels, LeaseKey},
+    time::{LeaseTime, UnixMillis},
+};
 
 /// The identity of a raft leader: its term and its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

@@ -1,14 +1,20 @@
 //! Converts between the released types and those of [`engine`].
 //!
 //! Programs match on all variants of the released enums, so those cannot grow. A newer meaning therefore shares a
-//! released variant with an older one. This file is the only place in the crate that knows which.
+//! released variant with an older one. The table itself knows nothing of that.
 
 use std::sync::Arc;
 
 use super::{
-    Applied, Command, EndReason, Entry, Event, Lease, Lost, Notice, NoticeKind, Outcome, Refusal, ReleaseOutcome,
-    RenewResult, Standing, Terms,
-    engine::{self, Complete, EventView, LeaseView, Yield},
+    command::{Command, Entry},
+    end_reason::EndReason,
+    engine::{self, Complete, Yield},
+    event::{Applied, Event, Notice, NoticeKind},
+    outcome::{Lost, Outcome, Refusal, ReleaseOutcome, RenewResult},
+    record::Lease,
+    standing::Standing,
+    terms::Terms,
+    view::{EventView, LeaseView},
 };
 
 /// The further parameters of one command; see [`crate::LeaseTable::apply_with`]. Start from the default, and set fields.
@@ -102,7 +108,7 @@ impl engine::Outcome {
             Self::Denied { lease } | Self::NoSuchWaiter { lease } | Self::NotARun { lease } => {
                 Outcome::Denied { lease: lease.released() }
             }
-            Self::Ended { token, reason } => Outcome::Ended { token, reason: reason.released() },
+            Self::Ended { token, reason } => Outcome::Ended { token, reason: reason.to_public() },
             Self::ShardsMismatch { in_use } => Outcome::Refused(Refusal::shards_mismatch(in_use)),
             Self::Released { outcome, lease } => Outcome::Released { outcome, lease: lease.map(LeaseView::released) },
             Self::Yielding { lease } => {
@@ -130,14 +136,14 @@ impl engine::RenewResult {
 
 impl engine::Lost {
     pub(crate) fn released(self) -> Lost {
-        Lost { reason: self.reason.released(), holder: self.holder, token: self.token }
+        Lost { reason: self.reason.to_public(), holder: self.holder, token: self.token }
     }
 }
 
 impl engine::EndReason {
-    /// Returns the released form, whose numbers are also those in snapshots.
+    /// Returns the public form, whose numbers are also those in snapshots.
     #[must_use]
-    pub const fn released(self) -> EndReason {
+    pub const fn to_public(self) -> EndReason {
         match self {
             Self::Released => EndReason::Released,
             Self::Expired => EndReason::Expired,
@@ -156,7 +162,7 @@ impl engine::EndReason {
     /// Converts the reason of a [`crate::Hold`] or a remembered request. The token tells a preempted hold from a barred
     /// request, which has none. Nothing stores [`Self::AlreadyDone`].
     #[must_use]
-    pub const fn from_released(reason: EndReason, token: u64) -> Self {
+    pub const fn from_public(reason: EndReason, token: u64) -> Self {
         match reason {
             EndReason::Released => Self::Released,
             EndReason::Expired => Self::Expired,
@@ -177,7 +183,7 @@ fn released_notice(engine::Notice { session, waiter, kind }: engine::Notice) -> 
     let kind = match kind {
         Kind::Granted(lease) | Kind::Offered(lease) => NoticeKind::Granted(lease.released()),
         Kind::Denied(lease) => NoticeKind::Denied(lease.released()),
-        Kind::Ended(reason) => NoticeKind::Ended(reason.released()),
+        Kind::Ended(reason) => NoticeKind::Ended(reason.to_public()),
         Kind::Moved => NoticeKind::Moved,
     };
     Notice { session, waiter, kind }

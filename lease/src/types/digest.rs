@@ -10,7 +10,11 @@ use std::{
 
 use siphasher::sip128::{Hasher128, SipHasher24};
 
-use super::{Acquire, Labels, LeaseKey, Put, PutHold, Terms};
+use super::{
+    command::{Acquire, Put, PutHold},
+    key::{Labels, LeaseKey},
+    terms::Terms,
+};
 
 /// A hash map whose keys are numbers that the table assigned, or digests. Clients cannot choose them, so the hash needs
 /// no random seed.

@@ -4,16 +4,23 @@
 //! types at the root of the crate are released and cannot grow. `convert.rs` converts between the two.
 #![allow(missing_docs, reason = "the released types of the same names have the documentation")]
 
-use std::{ops::Deref, sync::Arc};
+use std::sync::Arc;
 
-use super::{
-    Acquire, Delete, Detach, Event, Lease, LeaseKey, LeaseTime, Limits, Put, RaftLeaderId, Refusal, Release,
-    ReleaseOutcome, Renew, Replace, Revoke, Sender, SessionId, SetData, Standing, Terms, UnixMillis, WaiterId,
-};
 pub use super::{
     account::{Account, LeftOut, LeftOutOutcome, LeftOutReason},
     digest::RequestKey,
+    view::{EventView, LeaseView, View},
     work::{Attempts, Group, HoldNote, HoldResult, Job, JobState, Kind, NextRun, Period, Results, Runner, Work},
+};
+use super::{
+    command::{
+        Acquire, Delete, Detach, Limits, Put, RaftLeaderId, Release, Renew, Replace, Revoke, Sender, SessionId,
+        SetData, WaiterId,
+    },
+    key::LeaseKey,
+    outcome::{Refusal, ReleaseOutcome},
+    terms::Terms,
+    time::{LeaseTime, UnixMillis},
 };
 
 #[derive(Clone, Debug, Default)]
@@ -277,52 +284,4 @@ pub enum NoticeKind {
     Denied(LeaseView),
     Ended(EndReason),
     Moved,
-}
-
-/// A lease or an event, and beside it the standing and the work of the lease. It is cheap to clone.
-#[derive(Clone, Debug, PartialEq)]
-pub struct View<T> {
-    /// The lease or the event, with only the annotations that clients have written.
-    pub plain: Arc<T>,
-    standing: Option<Arc<Standing>>,
-    pub(crate) work: Option<Arc<Work>>,
-}
-
-pub type LeaseView = View<Lease>;
-pub type EventView = View<Event>;
-
-impl<T> View<T> {
-    pub(crate) fn new(plain: T, standing: Standing, work: Option<Arc<Work>>) -> Self {
-        Self { plain: Arc::new(plain), standing: (standing != Standing::default()).then(|| Arc::new(standing)), work }
-    }
-
-    #[must_use]
-    pub fn standing(&self) -> Standing {
-        self.standing.as_deref().copied().unwrap_or_default()
-    }
-
-    #[must_use]
-    pub fn work(&self) -> &Work {
-        self.work.as_deref().unwrap_or(Work::NONE)
-    }
-
-    /// Returns something else about the same lease at the same revision.
-    pub fn map<U>(self, make: impl FnOnce(Arc<T>) -> Arc<U>) -> View<U> {
-        View { plain: make(self.plain), standing: self.standing, work: self.work }
-    }
-}
-
-impl EventView {
-    #[must_use]
-    pub fn lease(&self) -> LeaseView {
-        self.clone().map(|event| event.lease.clone())
-    }
-}
-
-impl<T> Deref for View<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.plain
-    }
 }

@@ -3,7 +3,14 @@
 
 use std::sync::Arc;
 
-use super::{EndReason, Hold, Labels, Lease, LeaseTime, Outcome, SessionId, UnixMillis, WaiterId};
+use super::{
+    command::{SessionId, WaiterId},
+    end_reason::EndReason,
+    key::Labels,
+    outcome::Outcome,
+    record::{Hold, Lease},
+    time::{LeaseTime, UnixMillis},
+};
 
 /// All results of one entry.
 #[derive(Clone, Debug, Default)]

@@ -7,9 +7,11 @@ mod account;
 mod command;
 mod convert;
 pub(crate) mod digest;
+mod end_reason;
 #[doc(hidden)]
 pub mod engine;
 mod event;
+mod job_state;
 mod key;
 mod outcome;
 mod published;
@@ -19,6 +21,7 @@ mod standing;
 mod terms;
 mod time;
 mod totals;
+mod view;
 mod work;
 
 pub use command::{
@@ -27,9 +30,10 @@ pub use command::{
 };
 pub use convert::Options;
 pub(crate) use convert::released_events;
+pub use end_reason::EndReason;
 pub use event::{Applied, Event, EventKind, Notice, NoticeKind};
 pub use key::{InvalidName, Labels, LeaseKey, check_annotations, check_labels, quoted, split_sublease};
-pub use outcome::{EndReason, Lost, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
+pub use outcome::{Lost, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
 pub(crate) use record::QUARANTINE_PRINCIPAL;
 pub use record::{COUNTER_END, Hold, HoldFacts, Lease, LeaseState, QUARANTINE_HOLDER, QueuePlace};
 pub use selector::{InvalidSelector, Scope, Selector};

@@ -3,7 +3,7 @@
 //! No library does this here: `serde_json` adds comparisons to the integers, with which programs that use this crate would
 //! lose their type inference.
 
-use super::UnixMillis;
+use super::time::UnixMillis;
 
 pub(crate) fn next_due(holder_data: &[u8]) -> Option<UnixMillis> {
     let (_, rest) = std::str::from_utf8(holder_data).ok()?.split_once(r#""nextDue""#)?;

@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{Attachment, EndReason, Labels, LeaseTime, UnixMillis};
+use super::{
+    command::Attachment,
+    end_reason::EndReason,
+    key::Labels,
+    time::{LeaseTime, UnixMillis},
+};
 
 /// The upper bound of the counter of changes. Every token and revision is below it, so that JSON and JavaScript can
 /// represent it exactly.

@@ -4,9 +4,8 @@
 use std::{cmp::Ordering, collections::BTreeSet, fmt, str::FromStr, sync::Arc};
 
 use super::{
-    Labels,
-    engine::Kind,
-    key::{check_label_key, check_label_value, quoted, split_sublease},
+    key::{Labels, check_label_key, check_label_value, quoted, split_sublease},
+    work::Kind,
 };
 
 /// The greatest length of a selector. Every watch keeps its selector, and applies it to every change.

@@ -1,11 +1,16 @@
 //! The facts about a lease that concern sharing, priority, yielding, shards and runs.
 //!
 //! Programs build and match [`Lease`] field by field, so it cannot gain one. For them, in the events of snapshots and between
-//! replicas, these facts are annotations under keys that no client can write. Nothing outside this file knows that form.
+//! replicas, these facts are annotations under keys that no client can write. Nothing outside this file knows the keys.
 
 use std::{str::FromStr, sync::Arc};
 
-use super::{Labels, Lease, LeaseTime, Share, UnixMillis, engine::LeaseView, split_sublease};
+use super::{
+    key::{Labels, split_sublease},
+    record::Lease,
+    terms::Share,
+    time::{LeaseTime, UnixMillis},
+};
 
 /// The holder of a lease while its subleases are held. Nobody can renew, release, reclaim or revoke this placeholder.
 pub const SHARED_HOLDER: &str = "tenure.dev/shared";
@@ -69,28 +74,6 @@ impl Standing {
             (DONE_UNTIL, self.done_until.map(|time| time.0.to_string())),
         ];
         facts.into_iter().filter_map(|(key, value)| Some((key, value?)))
-    }
-}
-
-impl LeaseView {
-    /// Returns the lease with its standing among its annotations.
-    #[must_use]
-    pub fn released(self) -> Arc<Lease> {
-        let (standing, mut lease) = (self.standing(), self.plain);
-        if standing != Standing::default() {
-            Arc::make_mut(&mut lease).annotations = standing.added_to(&lease.annotations);
-        }
-        lease
-    }
-
-    /// Takes the standing out of the annotations of a lease.
-    #[must_use]
-    pub fn from_released(mut lease: Lease) -> Self {
-        let standing = lease.standing();
-        for (key, _) in standing.as_annotations() {
-            Arc::make_mut(&mut lease.annotations).remove(key);
-        }
-        Self::new(lease, standing, None)
     }
 }
 

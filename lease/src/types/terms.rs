@@ -1,6 +1,6 @@
 //! The terms of a request: sharing, priority, yielding, shards and runs.
 
-use super::UnixMillis;
+use super::time::UnixMillis;
 
 /// The largest number of shards in a group. The caller checks it.
 pub const MAX_SHARDS: u32 = 131_072;

@@ -463,8 +463,8 @@ pub struct Granted {
     /// The lease after the grant; for a request with share, its sublease.
     #[prost(message, optional, tag = "1")]
     pub lease: ::core::option::Option<Lease>,
-    /// If true, renew before relying on the lease. Set for a retried request, and for a grant from the queue, which lasts
-    /// at most 2 seconds unless renewed.
+    /// If true, renew before relying on the lease for longer than valid_for. Set for a retried request, and for a grant
+    /// from the queue, which lasts at most 2 seconds unless renewed.
     #[prost(bool, tag = "2")]
     pub must_renew: bool,
     /// How long a grant from the queue lasts without a renewal, measured from when you sent this call (not an earlier

@@ -24,4 +24,5 @@ fn committed_grpc_code_is_current() {
         );
         fs::write(&path, generated).expect("the checkout is writable");
     }
+    assert_eq!(fs::read_dir(folder).expect("is a folder").count(), FILES.len(), "a file is not generated any more");
 }

@@ -46,8 +46,10 @@ impl Episode {
     pub(crate) fn run(mut self, transcript: &mut Transcript) -> u64 {
         let entries = if self.clients.workload == Workload::Mass { 25 } else { 100 + self.random().below(500) };
         let upgrade_at = if self.random().percent(30) { entries / 3 } else { 0 };
-        let versions_before = u64::from(self.version.max(1));
-        let first_version = self.version.saturating_sub(1 + self.random().below(versions_before.min(4)) as u32);
+        let older_versions = u64::from(self.version.max(1));
+        // Most upgrades come from one of the last three versions.
+        let longest_jump = if self.random().percent(75) { older_versions.min(3) } else { older_versions };
+        let first_version = self.version.saturating_sub(1 + self.random().below(longest_jump) as u32);
         self.table.use_version(first_version);
         let follows_first_rules = self.random().percent(50);
         self.table.follow_first_rules(follows_first_rules);

@@ -10,6 +10,7 @@ mod commands;
 mod episode;
 mod jobs;
 mod random;
+mod reasons;
 mod transcript;
 
 use std::{

@@ -8,7 +8,7 @@ use tenure_lease::{
     engine::{Applied, LeaseView, NoticeKind, Outcome},
 };
 
-use crate::commands::PRINCIPALS;
+use crate::{commands::PRINCIPALS, reasons};
 
 pub(crate) struct Transcript {
     hasher: SipHasher13,
@@ -53,12 +53,14 @@ impl Transcript {
     pub(crate) fn applied(&mut self, applied: Applied, version: u32) {
         for outcome in &applied.outcomes {
             self.hidden_part_of(outcome);
+            self.add("reasons", &reasons::of_outcome(outcome));
         }
         for event in &applied.events {
             self.add("work in event", &event.lease().work_bytes());
         }
         for notice in &applied.notices {
             self.add("is offer", &matches!(notice.kind, NoticeKind::Offered(_)));
+            self.add("reason", &reasons::of_notice(&notice.kind));
         }
         #[cfg(not(feature = "release-0-1-5"))]
         if version >= 11 {
@@ -119,6 +121,7 @@ impl Transcript {
         watched.sort_unstable();
         self.add("jobs and groups", &watched);
 
+        self.add("events", &table.events_after(table.revision().saturating_sub(2)));
         self.add("lease", &table.get(key));
         self.add("waiters", &(table.first_waiters(key, 5), table.waiter_terms(key, 5), table.are_left_out(key, 5)));
         self.add("missed claims", &table.missed_claims(key).collect::<Vec<_>>());

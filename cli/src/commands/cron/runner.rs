@@ -226,7 +226,7 @@ impl Runner {
             leases.set_stop_cause(&StopCause::Shutdown);
         }
         if self.is_ending || leases.loss().is_some() {
-            self.cut_short(run, leases, "ownership ended before its command started");
+            self.cut_short(run, leases, "it was interrupted before its command started");
             return Ok(at_most_once);
         }
         let Some(result) = self.execute(run, date, leases).await? else { return Ok(at_most_once) };

@@ -107,7 +107,10 @@ pub(crate) fn may_act_before_claim(
     stop_before: Duration,
 ) -> bool {
     let claim_time = duration.min(CLAIM_TIMEOUT);
-    (claim_time / 2 + stop_before..=claim_time).contains(&safe_duration(valid_for).saturating_sub(elapsed))
+    let left = safe_duration(valid_for).saturating_sub(elapsed);
+    let leaves_time_to_claim = left >= claim_time / 2 + stop_before;
+    let is_plausible = left <= claim_time;
+    leaves_time_to_claim && is_plausible
 }
 
 /// The settings by which a hold is renewed and given up.

@@ -2,8 +2,9 @@
 //! A worker is answered with its shards instead.
 //!
 //! A client that goes away must not leave a lease held or a place in a queue taken. When a call is dropped before its
-//! client has taken the answer, [`Cleanup`] releases what the call had obtained. Nothing here decides about leases: a
-//! grant that another attempt of the same request has renewed is left alone.
+//! client has taken the response, [`Cleanup`] releases a direct grant, or detaches the waiter. An undelivered grant
+//! from the queue expires unclaimed. Nothing here decides about leases: a grant that another attempt of the same
+//! request has renewed is left alone.
 
 use std::{
     pin::Pin,
@@ -76,7 +77,7 @@ pub(super) async fn acquire(
     let turn = tokio::time::timeout(timeout, cleanup.turn()).await;
     let _turn = turn.map_err(|_| status::submit(&SubmitError::NoLeader(timeout)))?;
     // This is asked before the command is submitted, so that the answer holds for any entry that may grant it.
-    let grant_lasts = ticket.is_some() && cleanup.by.router.uses_version(WITH_VALID_FOR);
+    let may_send_valid_for = ticket.is_some() && cleanup.by.router.uses_version(WITH_VALID_FOR);
     let mut outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, time_left()).await;
     if minted && outcome.as_ref().is_ok_and(is_overtaken) {
         // The caller knows nothing of numbers, and nothing overtakes a free-form id.
@@ -88,7 +89,7 @@ pub(super) async fn acquire(
         none => none.into_status(&lease_name(acquire.key.as_ref())),
     })?;
     let queued_at = match &outcome.kind {
-        Some(OutcomeKind::Queued(queued)) if grant_lasts => queued.stamp_ms.map(LeaseTime),
+        Some(OutcomeKind::Queued(queued)) if may_send_valid_for => queued.stamp_ms.map(LeaseTime),
         _ => None,
     };
     let mut call = AcquireCall { service: service.clone(), permissions, acquire, received_at, queued_at, may_be_shed };

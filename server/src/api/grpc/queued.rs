@@ -43,7 +43,7 @@ pub(super) struct QueuedCall {
     waiter: WaiterId,
     offers: Offers,
     /// True if the holder has just missed a claim of this lease. It has come back, so it is slow and not dead.
-    is_slow: bool,
+    missed_recent_claim: bool,
     /// The place in the queue, or the grant that came of it.
     undelivered: UndeliveredResult,
 }
@@ -68,7 +68,7 @@ impl QueuedCall {
         let news = call.subscribe(&mut ticket, waiter, position);
         let first = Some(queued(position, lease));
         let undelivered = UndeliveredResult { cleanup, obtained: Some(Obtained::QueuePlace(waiter)) };
-        let is_slow = call
+        let missed_recent_claim = call
             .service
             .parts
             .applied_state
@@ -83,7 +83,7 @@ impl QueuedCall {
             ticket,
             waiter,
             offers: Offers::default(),
-            is_slow,
+            missed_recent_claim,
             undelivered,
         }));
         stream::unfold(Some(state), |state| async move {
@@ -142,7 +142,7 @@ impl QueuedCall {
     /// responses take longer than a claim may would pass the lease around for ever.
     fn claim_if_slow(&self, token: u64) {
         let table = &self.call.service.parts.applied_state.table;
-        if self.is_slow && table.read().missed_claims(self.ticket.turns.key()).next().is_some() {
+        if self.missed_recent_claim && table.read().missed_claims(self.ticket.turns.key()).next().is_some() {
             let router = self.undelivered.cleanup.by.router.clone();
             let claim = CommandKind::Renew(peer::Renew { tokens: vec![token], ..Default::default() });
             // The waiter learns the outcome from its own claim.
@@ -190,6 +190,7 @@ impl QueuedCall {
     }
 
     fn finish(mut self: Box<Self>, result: AcquireResult) -> (v1::AcquireResponse, StreamState) {
+        // If a grant is not delivered, the cleanup only detaches the waiter. A retry may still claim the grant.
         if !matches!(result, AcquireResult::Granted(_)) {
             self.undelivered.obtained = None;
         }

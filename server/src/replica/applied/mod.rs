@@ -135,10 +135,10 @@ impl AppliedState {
                 observer.applied(index, committed_by, &table, &applied.clone().released());
             }
             *self.first_expired.lock() = applied.first_expired;
-            let unasked = applied.outcomes.is_empty() && !applied.events.is_empty();
+            let has_events_without_commands = applied.outcomes.is_empty() && !applied.events.is_empty();
             effects = Effects {
                 outcomes: std::mem::take(&mut applied.outcomes),
-                awaited: unasked || !applied.notices.is_empty(),
+                awaited: has_events_without_commands || !applied.notices.is_empty(),
             };
             let endings =
                 if is_inert { Endings::default() } else { self.endings.lock().observe(noted, &table, &applied) };

@@ -25,7 +25,7 @@ use tonic::Status;
 
 use super::{
     proposer::Proposer,
-    queue::{CommandQueue, Job},
+    queue::{CommandQueue, QueuedCommand},
     reply::{Reply, ReplyBatch, SubmitFailure, SubmitResult},
     rules::{self, Violation},
 };
@@ -218,7 +218,7 @@ impl Unanswered {
         }
     }
 
-    fn add(&mut self, job: Job) -> u64 {
+    fn add(&mut self, job: QueuedCommand) -> u64 {
         let class = job.class;
         *self.count(class) += 1;
         self.replies.push_back(Some((class, job.reply)));

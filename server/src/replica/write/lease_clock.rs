@@ -1,9 +1,9 @@
 //! The raft leader's lease clock: the time that has elapsed since the last applied stamp, added to that stamp. It reads
 //! no clock, but takes readings.
 //!
-//! **Invariant**: stamps never decrease, and none runs more than [`MAX_AHEAD_MS`] milliseconds ahead of the lease clock
-//! last applied. So the clock pauses while nothing can be committed, and neither an outage nor a suspended machine ends
-//! every lease at once.
+//! **Invariant**: stamps never decrease, and none runs more than [`MAX_STAMP_LEAD_MS`] milliseconds ahead of the lease
+//! clock last applied. So the clock pauses while nothing can be committed, and neither an outage nor a suspended
+//! machine ends every lease at once.
 //!
 //! **Invariant**: between two stamps, the lease clock gains less than 1 ms on either clock of the raft leader.
 
@@ -15,10 +15,10 @@ use crate::base::clock::Readings;
 
 /// The milliseconds by which a stamp may be ahead of the clock last applied. That is more than the interval of ticks
 /// plus a slow commit, so a healthy cluster never comes near it.
-const MAX_AHEAD_MS: u64 = 1_000;
+const MAX_STAMP_LEAD_MS: u64 = 1_000;
 
 const _: () = assert!(
-    MAX_AHEAD_MS * 10 <= tenure_lease::MAX_AHEAD_MS,
+    MAX_STAMP_LEAD_MS * 10 <= tenure_lease::MAX_AHEAD_MS,
     "no stamp of a Raft leader comes near what makes an entry inert"
 );
 
@@ -61,7 +61,7 @@ impl LeaseClock {
         // Each step adds the smaller progress of the two clocks. The smaller progress over many steps would not do: a
         // clock that has fallen behind during the term would count while NTP slews it forward, by up to 8.3 %.
         let mut time_ns = self.time_ns + u128::from(now.elapsed_min(self.at));
-        let ceiling = nanoseconds(applied.after(MAX_AHEAD_MS));
+        let ceiling = nanoseconds(applied.after(MAX_STAMP_LEAD_MS));
         let pauses = time_ns > ceiling && !bug!("bug_clock_in_outage") && !bug!("bug_leader_clock");
         if pauses {
             time_ns = ceiling;
@@ -80,7 +80,7 @@ impl LeaseClock {
         self.last
     }
 
-    /// Returns the time until a stamp can be `when` or later. It ignores [`MAX_AHEAD_MS`].
+    /// Returns the time until a stamp can be `when` or later. It ignores [`MAX_STAMP_LEAD_MS`].
     pub(super) fn until(&self, when: LeaseTime, now: Readings) -> Duration {
         if when <= self.last {
             return Duration::ZERO;

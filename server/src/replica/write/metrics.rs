@@ -5,7 +5,7 @@ use std::time::Duration;
 use prometheus_client::metrics::counter::Counter;
 use tenure_lease::LeaseTime;
 
-use super::queue::Job;
+use super::queue::QueuedCommand;
 use crate::{
     base::{clock::Moment, telemetry::Durations},
     cluster::consensus::Consensus,
@@ -32,7 +32,7 @@ impl EntryMetrics {
         &self,
         proposed: Moment,
         stamp: LeaseTime,
-        jobs: &[Job],
+        jobs: &[QueuedCommand],
         state: &AppliedState,
         raft: &Consensus,
     ) {

@@ -23,7 +23,7 @@ use super::{
     },
     lease_clock::LeaseClock,
     metrics::EntryMetrics,
-    queue::{CommandQueue, Job},
+    queue::{CommandQueue, QueuedCommand},
     reply::{Reply, ReplyBatch, SubmitFailure},
 };
 use crate::{
@@ -233,7 +233,7 @@ struct Proposal {
     id: RaftLeaderId,
     stamp: LeaseTime,
     entry: Bytes,
-    jobs: Vec<Job>,
+    jobs: Vec<QueuedCommand>,
 }
 
 /// The result of a proposal.
@@ -300,7 +300,7 @@ fn is_blocked_acquire(command: &Command, table: &LeaseTable) -> bool {
     table.view_of(&LeaseKey::trusted(key.namespace.as_str(), key.name.as_str())).is_some_and(|lease| lease.waiters > 0)
 }
 
-fn load_of(jobs: &[Job]) -> Load {
+fn load_of(jobs: &[QueuedCommand]) -> Load {
     let ordinary = jobs.iter().filter(|job| matches!(job.class, Class::Ordinary)).count();
     Load { commands: jobs.len(), ordinary, bytes: jobs.iter().map(|job| job.size).sum() }
 }

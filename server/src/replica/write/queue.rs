@@ -30,7 +30,7 @@ use crate::{
 
 /// A command in the queue.
 #[derive(Debug)]
-pub(super) struct Job {
+pub(super) struct QueuedCommand {
     /// The command, shared with its sender, which may have to send it again.
     pub(super) command: Arc<Command>,
     /// The encoded size of the command in bytes.
@@ -43,7 +43,7 @@ pub(super) struct Job {
     weight: usize,
 }
 
-impl Job {
+impl QueuedCommand {
     fn load(&self) -> Load {
         Load { weight: self.weight, bytes: self.size }
     }
@@ -73,7 +73,7 @@ struct Queues {
 
 #[derive(Debug, Default)]
 struct Queue {
-    jobs: VecDeque<Job>,
+    jobs: VecDeque<QueuedCommand>,
     /// The number of routine ones among them.
     routine: usize,
     /// The number of routine commands, including those that were drained.
@@ -114,7 +114,7 @@ impl Queue {
                 && may_have(own.bytes, self.load.bytes, new.bytes, MAX_CLASS_BYTES))
     }
 
-    fn push(&mut self, job: Job) {
+    fn push(&mut self, job: QueuedCommand) {
         self.routine += usize::from(job.reply.is_routine);
         #[cfg(test)]
         if job.reply.is_routine {
@@ -125,7 +125,7 @@ impl Queue {
         self.jobs.push_back(job);
     }
 
-    fn pop_if(&mut self, wanted: impl Fn(&Job) -> bool) -> Option<Job> {
+    fn pop_if(&mut self, wanted: impl Fn(&QueuedCommand) -> bool) -> Option<QueuedCommand> {
         let job = self.jobs.pop_front_if(|job| wanted(job))?;
         self.routine -= usize::from(job.reply.is_routine);
         self.load -= job.load();
@@ -188,7 +188,7 @@ impl CommandQueue {
         let mut queues = self.queues.lock();
         reply.is_routine &= queues.priority.routine < max_routine(self.limit);
         let is_routine = reply.is_routine;
-        let job = Job { command, size, source, reply, queued_at, class, weight };
+        let job = QueuedCommand { command, size, source, reply, queued_at, class, weight };
         let closed = queues.closed.clone();
         let queue = match class {
             Class::Priority => &mut queues.priority,
@@ -210,12 +210,12 @@ impl CommandQueue {
 
     /// Takes at most this many commands and bytes, except that the first command may exceed the bytes. An eighth is
     /// reserved for ordinary commands while any of them wait.
-    pub(super) fn drain(&self, commands: usize, bytes: usize) -> Vec<Job> {
+    pub(super) fn drain(&self, commands: usize, bytes: usize) -> Vec<QueuedCommand> {
         self.drain_limited(commands, bytes, commands)
     }
 
     /// Takes commands like [`CommandQueue::drain`], but at most `ordinary` ordinary ones.
-    pub(super) fn drain_limited(&self, commands: usize, bytes: usize, ordinary: usize) -> Vec<Job> {
+    pub(super) fn drain_limited(&self, commands: usize, bytes: usize, ordinary: usize) -> Vec<QueuedCommand> {
         let mut queues = self.queues.lock();
         let queues = &mut *queues;
         let waiting = queues.priority.jobs.len() + queues.ordinary.jobs.len();
@@ -238,7 +238,7 @@ impl CommandQueue {
     }
 
     /// Takes commands like [`CommandQueue::drain`], but only priority commands.
-    pub(super) fn drain_priority(&self, commands: usize, bytes: usize) -> Vec<Job> {
+    pub(super) fn drain_priority(&self, commands: usize, bytes: usize) -> Vec<QueuedCommand> {
         let mut batch = Batch { jobs: Vec::new(), bytes: 0 };
         batch.take(&mut self.queues.lock().priority, commands, bytes);
         batch.jobs
@@ -303,7 +303,7 @@ async fn run_pause_timer(queues: Weak<Mutex<Queues>>, work: Arc<CoalescingNotify
 }
 
 struct Batch {
-    jobs: Vec<Job>,
+    jobs: Vec<QueuedCommand>,
     bytes: usize,
 }
 
@@ -364,7 +364,7 @@ mod tests {
         rx
     }
 
-    fn is_delete(job: &Job) -> bool {
+    fn is_delete(job: &QueuedCommand) -> bool {
         matches!(job.command.kind, Some(Kind::Delete(_)))
     }
 

@@ -62,9 +62,9 @@ pub(crate) enum LogError {
     #[error("the Raft log in {dir} is damaged: {why}. {advice}", advice = ADVICE)]
     Missing { dir: PathBuf, why: String },
     #[error(
-        "the Raft log in {dir} is gone although this replica belongs to a cluster. It may have lost votes and \
-         acknowledged entries, so it will not start. Remove this member from the cluster, move the data directory \
-         away, and add the replica again with an empty one"
+        "the Raft log in {dir} is gone although this replica belongs to a cluster. It may have forgotten its votes and \
+         entries that it acknowledged, so it will not start. Remove this member from the cluster, move the data \
+         directory away, and add the replica again with an empty one"
     )]
     Gone { dir: PathBuf },
 }

@@ -40,7 +40,7 @@ const fn end_reason_to_wire(reason: EndReason) -> v1::hold::EndReason {
 /// Returns why a hold has ended, or `Unspecified` while it lasts.
 pub(crate) fn hold_end_to_wire(hold: &Hold) -> v1::hold::EndReason {
     let Some(reason) = hold.end_reason else { return v1::hold::EndReason::Unspecified };
-    end_reason_to_wire(EndReason::from_released(reason, hold.token))
+    end_reason_to_wire(EndReason::from_public(reason, hold.token))
 }
 
 /// Converts the response to a request that is over. Its token is 0 if it was never granted.

@@ -437,7 +437,7 @@ fn each_end_reason_has_its_own_number_on_the_wire() {
         token: 7,
         acquire_time: UnixMillis(1),
         end_time: Some(UnixMillis(2)),
-        end_reason: Some(Core::Preempted.released()),
+        end_reason: Some(Core::Preempted.to_public()),
         end_revision: 8,
     };
     assert_eq!(hold_end_to_wire(&preempted), Wire::Preempted);

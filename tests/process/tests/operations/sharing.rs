@@ -104,9 +104,9 @@ async fn older_release_shares_nothing_and_its_holder_is_a_writer_after_the_upgra
     ensure!(reader.granted().await?.token > old.token);
     // The check fails only because a lone replica cannot restart without an outage.
     eventually(async || says(&tenure(&cluster, "cluster upgrade --check", 1).await?, "that supports 7")).await?;
-    logged(cluster.replica(1)?, "the cluster uses version 7: no member can go back").await?;
+    logged(cluster.replica(1)?, "the cluster uses version 7: no member can be downgraded").await?;
     says(&tenure(&cluster, "cluster upgrade --finish", 0).await?, "uses version 11")?;
-    logged(cluster.replica(1)?, "the cluster uses version 11: no member can go back").await?;
+    logged(cluster.replica(1)?, "the cluster uses version 11: no member can be downgraded").await?;
     cluster.passed()
 }
 

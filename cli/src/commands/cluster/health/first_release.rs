@@ -71,7 +71,7 @@ fn combine(mut status: StatusResponse, answers: &[StatusResponse]) -> StatusResp
             _ if is_silent || progress_known => {}
             Some(raft_leader) => health.problem = problem_of(id, raft_leader),
             None => {
-                "is not known to follow a raft leader: name all replicas in --endpoints".clone_into(&mut health.problem)
+                "is not known to follow a Raft leader: list all replicas in --endpoints".clone_into(&mut health.problem)
             }
         }
     }
@@ -84,7 +84,7 @@ fn combine(mut status: StatusResponse, answers: &[StatusResponse]) -> StatusResp
 /// Returns the problem of a member as a raft leader of the first release sees it, or nothing if it is healthy.
 fn problem_of(id: u64, raft_leader: &StatusResponse) -> String {
     match raft_leader.members.iter().find(|member| member.node_id == id).filter(|member| member.reachable) {
-        None => "does not answer the raft leader".to_owned(),
+        None => "does not respond to the Raft leader".to_owned(),
         Some(member) => match raft_leader.last_log_index.saturating_sub(member.matched_index) {
             lag if lag > MAX_LAG || member.matched_index == 0 => format!("is {lag} entries behind"),
             _ => String::new(),
