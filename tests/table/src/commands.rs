@@ -19,6 +19,8 @@ const MASS: u32 = 2300;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Workload {
     Locks,
+    /// Holders yield to named successors, whose streams often break.
+    Successors,
     Semaphores,
     Jobs,
     Shards,
@@ -38,6 +40,7 @@ impl Workload {
         }
         random.weighted(&[
             (Self::Locks, 3),
+            (Self::Successors, 1),
             (Self::Semaphores, 2),
             (Self::Jobs, 3),
             (Self::Shards, 3),
@@ -166,6 +169,15 @@ impl Clients {
             Workload::Mixed => (20, 4),
             Workload::Shards => (1, 1),
             Workload::Locks | Workload::Semaphores | Workload::Mass => (1, 5),
+            Workload::Successors => {
+                return self.random.weighted(&[
+                    (Action::Acquire, 4),
+                    (Action::Release, 3),
+                    (Action::Retry, 4),
+                    (Action::Detach, 4),
+                    (Action::Yield, since(7, 5)),
+                ]);
+            }
         };
         self.random.weighted(&[
             (Action::Acquire, if self.workload == Workload::Shards { 10 } else { 50 }),
@@ -294,7 +306,7 @@ impl Clients {
                     return Command::AcquireRun(Box::new((acquire, terms)));
                 }
             }
-            Workload::Locks | Workload::Mixed | Workload::Mass => {}
+            Workload::Locks | Workload::Successors | Workload::Mixed | Workload::Mass => {}
         }
         Command::Acquire(Box::new((acquire, terms)))
     }
@@ -447,7 +459,8 @@ impl Clients {
     }
 
     fn successor(&mut self, version: u32) -> Option<Arc<str>> {
-        (version >= 7 && self.random.percent(30)).then(|| self.holder())
+        let chance = if self.workload == Workload::Successors { 80 } else { 30 };
+        (version >= 7 && self.random.percent(chance)).then(|| self.holder())
     }
 
     fn session(&mut self) -> SessionId {

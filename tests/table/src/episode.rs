@@ -115,10 +115,10 @@ impl Episode {
         match self.random().below(300) {
             0 => committed_by.term += 1,
             1 => stamp = stamp.after(MAX_AHEAD_MS),
-            2 | 3 => {
+            2..8 => {
                 self.leader.term += 1;
                 committed_by = self.leader;
-                self.wall_offset = START_OF_WALL_CLOCK - self.random().below(100_000);
+                self.wall_offset = START_OF_WALL_CLOCK - self.random().below(200_000);
             }
             _ => {}
         }

@@ -52,7 +52,7 @@ fn runner(random: &mut Random) -> Arc<str> {
 }
 
 fn attend(random: &mut Random, job: &Job, version: u32, wall: UnixMillis) -> Attend {
-    let schedules = random.weighted(&[(Some("*/5"), 17), (Some("*/10"), 2), (None, 1)]);
+    let schedules = random.weighted(&[(Some("*/5"), 17), (Some("*/10"), 4), (None, 1)]);
     let mut attend = Attend {
         runner: runner(random),
         schedules: schedules.map(Arc::from).into_iter().collect(),
