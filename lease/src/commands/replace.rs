@@ -129,7 +129,11 @@ fn update(cx: &mut Context<'_>, slot: Slot, replace: &Replace) -> Result<Outcome
         handover::end_hold_at(cx, slot, EndReason::Released, Trigger::Command, revision);
     } else if let HoldChange::Renew { duration_ms } = replace.hold {
         renew::extend(cx, slot, Some(duration_ms), revision);
-        if is_edited { cx.record_update(slot, revision) } else { cx.report_renewal(slot) }
+        if is_edited {
+            cx.record_update(slot, revision);
+        } else if cx.want_renewals {
+            cx.report_renewal(slot);
+        }
     } else {
         cx.record_update(slot, revision);
     }

@@ -99,11 +99,8 @@ impl<'a> Context<'a> {
         self.record(EventKind::Updated, self.store.view(slot), None);
     }
 
-    /// Reports a renewal to the watches of this replica, if any wants it. Renewals are too many to store as events.
+    /// Reports a renewal to the watches of this replica. Renewals are too many to store as events.
     pub(crate) fn report_renewal(&mut self, slot: Slot) {
-        if !self.want_renewals {
-            return;
-        }
         let lease = self.store.view(slot);
         let revision = lease.renew_revision;
         let kind = EventKind::Renewed;

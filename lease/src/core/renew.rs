@@ -32,9 +32,7 @@ pub(crate) fn renew(cx: &mut Context<'_>, renew: &Renew) -> Outcome {
         for slot in slots[..items.len()].iter().flatten() {
             cx.store.slots.prefetch(*slot);
         }
-        for (item, slot) in items.iter().zip(slots) {
-            results.push(renew_one(cx, item, slot));
-        }
+        results.extend(items.iter().zip(slots).map(|(item, slot)| renew_one(cx, item, slot)));
     }
     Outcome::Renewed { results, yields: None }
 }
@@ -48,11 +46,14 @@ fn renew_one(cx: &mut Context<'_>, item: &RenewItem, slot: Option<Slot>) -> Rene
     };
     let revision = cx.store.next_revision();
     let duration_ms = extend(cx, slot, item.duration_ms, revision);
-    cx.report_renewal(slot);
+    if cx.want_renewals {
+        cx.report_renewal(slot);
+    }
     RenewResult::Renewed { duration_ms }
 }
 
 /// Extends a hold as part of the change `revision`, and returns its duration. `None` keeps the current duration.
+#[inline]
 pub(crate) fn extend(cx: &mut Context<'_>, slot: Slot, duration_ms: Option<u32>, revision: u64) -> u32 {
     let now = cx.store.clock;
     let hot = cx.store.slots.hot_mut(slot);
@@ -74,6 +75,7 @@ pub(crate) fn extend(cx: &mut Context<'_>, slot: Slot, duration_ms: Option<u32>,
 }
 
 /// Notes the first renewal of a grant from the queue. The hold now has its full duration, like any other.
+#[cold]
 fn claim(cx: &mut Context<'_>, slot: Slot) {
     cx.store.slots.hot_mut(slot).unclaimed = false;
     cx.store.slots.cold_mut(slot).change_extra(|extra| extra.claim = None);

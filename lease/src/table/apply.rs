@@ -39,6 +39,7 @@ impl LeaseTable {
         }
 
         // 2. Holds whose deadline has passed expire, and their leases go to the next waiters.
+        cx.sender = Sender::default();
         timers::run_due(&mut cx);
 
         // 3. Acquires and all other commands come last. They see the leases that have just expired, but cannot take one
@@ -93,7 +94,5 @@ fn runs_before_timers(command: &Command) -> bool {
 /// Applies one command for its sender. An entry without authentication lists no senders.
 fn run(cx: &mut Context<'_>, command: &Command, sender: Option<&mut Sender>) -> Outcome {
     cx.sender = sender.map(std::mem::take).unwrap_or_default();
-    let outcome = commands::run(cx, command).unwrap_or_else(Outcome::Refused);
-    cx.sender = Sender::default();
-    outcome
+    commands::run(cx, command).unwrap_or_else(Outcome::Refused)
 }
