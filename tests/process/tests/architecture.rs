@@ -173,7 +173,7 @@ fn methods_of_the_lease_table_call_only_those_below_them() {
 #[test]
 fn core_of_the_lease_table_mentions_no_extension() {
     let mentions_extension = |line: &str| {
-        let line = line.to_lowercase();
+        let line = line.to_lowercase().replace("due_timer", "");
         ["job", "shard", "worker", "due_time", "is_run", ".work"].iter().any(|word| line.contains(word))
     };
     assert_eq!(lines_where(&repository().join("lease/src/core"), mentions_extension), [""; 0]);
