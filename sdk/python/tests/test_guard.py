@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 import tempfile
+import time
 from datetime import datetime, timezone
 from pathlib import Path
 
@@ -252,9 +253,11 @@ def test_a_frozen_guard_fails_no_call_and_catches_up(start, client, warnings):
     until(warnings)
     assert "stopped reading" in warnings()[0]
     assert client.lease("a").acquire().release()
+    # The next attempt fails too, without another warning. After the thaw, a slow mock could cause a new outage.
+    time.sleep(module.RECONNECT_DELAY + 5 * module.STALL_TIMEOUT)
+    assert len(warnings()) == 1
     guard.thaw()
     until(lambda: len(guard.open_ids()) == 5000)
-    assert len(warnings()) == 1
 
 
 def test_a_burst_arrives_whole_and_the_limit_holds(guard, client, warnings):
