@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// docs/sdks.md has the rule by which all SDKs find their home.
+// docs/contributing/sdk-rules.md says how all SDKs find their home.
 const (
 	// nearEnough is the time to connect below which no replica is nearer, and by which times may differ among equals.
 	nearEnough = time.Millisecond

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// docs/sdks.md has the rules for these numbers, which all SDKs share.
+// docs/contributing/sdk-rules.md explains these numbers, which all SDKs share.
 const (
 	// The attempt timeout doubles after this many silent attempts in a row.
 	silencesUntilSlow = 3

@@ -11,7 +11,7 @@ import (
 // errOvertaken ends the attempts of a call that another attempt has won. It says nothing about their replicas.
 var errOvertaken = errors.New("another attempt got a response first")
 
-// renewal is a hedged request for a batch of holds. docs/sdks.md has the rule, which all SDKs share.
+// renewal is a hedged request for a batch of holds. See docs/contributing/sdk-rules.md.
 type renewal struct {
 	transport *transport
 	holds     []*hold

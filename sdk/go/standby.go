@@ -14,7 +14,7 @@ import (
 	"tenure.dev/sdk/go/internal/descriptors"
 )
 
-// docs/reference/sdk-connections.md has the rules for a standby connection, which all SDKs share.
+// docs/contributing/sdk-rules.md has the rules for a standby connection, which all SDKs share.
 const (
 	standbyHeader = "Tenure-Standby"
 	markPath      = "/livez"

@@ -1,12 +1,31 @@
-//! Lists the commands in `tenure --help` by their purpose. clap has only one heading for all of them.
+//! Lists the commands in `tenure --help` in the three ranks of the manual. clap has only one heading for all of them.
 
-const GROUPS: [(&str, &[&str]); 6] = [
-    ("Commands that coordinate work", &["exec", "elect", "cron", "shards", "heartbeat", "guard", "fence", "mcp"]),
-    ("Commands that show status", &["get", "list", "why", "history", "watch", "jobs", "groups", "nodes", "top"]),
-    ("Commands that change leases", &["acquire", "renew", "release", "yield", "revoke", "apply", "delete"]),
-    ("Commands for the cluster", &["cluster", "whoami", "can"]),
-    ("Commands for Kubernetes", &["kubeconfig", "kubernetes"]),
-    ("Commands for your shell", &["context", "completions"]),
+const GROUPS: [(&str, &[&str]); 3] = [
+    (
+        "Commands for core features",
+        &[
+            "elect",
+            "exec",
+            "heartbeat",
+            "acquire",
+            "renew",
+            "release",
+            "watch",
+            "get",
+            "list",
+            "nodes",
+            "why",
+            "history",
+        ],
+    ),
+    (
+        "Commands for operations",
+        &["cluster", "guard", "yield", "revoke", "apply", "delete", "top", "whoami", "can", "context", "completions"],
+    ),
+    (
+        "Commands for optional features",
+        &["cron", "jobs", "shards", "groups", "fence", "mcp", "kubeconfig", "kubernetes"],
+    ),
 ];
 
 /// Replaces the list of commands in the help by one list for each group.
@@ -38,5 +57,14 @@ mod tests {
             assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "put {name} into one of GROUPS:\n{help}");
         }
         assert!(help.contains("--endpoints") && help.contains("--version") && help.contains("Exit codes:"), "{help}");
+    }
+
+    #[test]
+    fn commands_are_declared_in_the_order_of_the_help() {
+        let program = Cli::command();
+        let declared: Vec<_> =
+            program.get_subcommands().filter(|it| !it.is_hide_set()).map(|it| it.get_name()).collect();
+        let ranked: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        assert_eq!(declared, ranked, "the completions and docs/cli.md follow the declarations");
     }
 }

@@ -182,12 +182,15 @@ fn minus_is_a_value(command: clap::Command) -> clap::Command {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show leases by name or label
-    #[command(after_help = help::GET)]
-    Get(read::GetArgs),
-    /// List the leases in a namespace
-    #[command(after_help = help::LIST)]
-    List(read::ListArgs),
+    /// Take part in a leader election, and print the current leader
+    #[command(after_help = help::ELECT)]
+    Elect(elect::ElectArgs),
+    /// Run a command while holding a lease, and stop it if the lease is lost
+    #[command(after_help = help::EXEC)]
+    Exec(exec::args::ExecArgs),
+    /// Send heartbeats to show that this node is alive
+    #[command(after_help = help::HEARTBEAT)]
+    Heartbeat(heartbeat::HeartbeatArgs),
     /// Acquire a lease and print its fencing token
     #[command(after_help = help::ACQUIRE)]
     Acquire(hold::AcquireArgs),
@@ -197,77 +200,80 @@ pub(crate) enum Command {
     /// Release a lease that you hold
     #[command(after_help = help::RELEASE)]
     Release(hold::ReleaseArgs),
-    /// Take a lease from its holder by force, and grant it to the next waiter
-    #[command(after_help = help::REVOKE)]
-    Revoke(revoke::RevokeArgs),
-    /// Ask the holder to step down, and wait for the handover
-    #[command(after_help = help::YIELD)]
-    Yield(yielding::YieldArgs),
     /// Print lease changes as they happen
     #[command(after_help = help::WATCH)]
     Watch(read::WatchArgs),
+    /// Show leases by name or label
+    #[command(after_help = help::GET)]
+    Get(read::GetArgs),
+    /// List the leases in a namespace
+    #[command(after_help = help::LIST)]
+    List(read::ListArgs),
+    /// Show which nodes are alive
+    #[command(after_help = "Example:\n  tenure nodes -l zone=a -w")]
+    Nodes(nodes::NodesArgs),
+    /// Explain why a leader, lock holder or node changed
+    #[command(after_help = help::WHY)]
+    Why(why::WhyArgs),
+    /// Show who held a lease, when, and why their ownership ended
+    #[command(after_help = help::HISTORY)]
+    History(history::HistoryArgs),
+    /// Inspect and manage the cluster
+    #[command(subcommand)]
+    #[command(after_help = "Example:\n  tenure cluster health")]
+    Cluster(Cluster),
+    /// Hand over the leases of local processes as soon as they crash
+    #[command(after_help = help::GUARD)]
+    Guard(crate::commands::guard::GuardArgs),
+    /// Ask the holder to step down, and wait for the handover
+    #[command(after_help = help::YIELD)]
+    Yield(yielding::YieldArgs),
+    /// Take a lease from its holder by force, and grant it to the next waiter
+    #[command(after_help = help::REVOKE)]
+    Revoke(revoke::RevokeArgs),
     /// Create or update leases from Tenure or Kubernetes manifests
     #[command(after_help = help::APPLY)]
     Apply(apply::ApplyArgs),
     /// Delete leases
     #[command(after_help = "Example:\n  tenure delete report-job")]
     Delete(crate::commands::delete::DeleteArgs),
-    /// Show who held a lease, when, and why their ownership ended
-    #[command(after_help = help::HISTORY)]
-    History(history::HistoryArgs),
-    /// Explain why a leader, lock holder or node changed
-    #[command(after_help = help::WHY)]
-    Why(why::WhyArgs),
-    /// Run a command while holding a lease, and stop it if the lease is lost
-    #[command(after_help = help::EXEC)]
-    Exec(exec::args::ExecArgs),
-    /// Distribute shards among workers, and run a command for each assigned shard
-    #[command(after_help = help::SHARDS)]
-    Shards(shards::ShardsArgs),
-    /// Run a command on a schedule, with each run on one of several machines
-    #[command(after_help = help::CRON)]
-    Cron(cron::CronArgs),
-    /// Show job status, or run, pause, resume or cancel a job
-    #[command(after_help = help::JOBS)]
-    Jobs(jobs::JobsArgs),
-    /// List shard groups with their workers and any failing or unassigned shards
-    #[command(after_help = "Example:\n  tenure groups -A")]
-    Groups(read::Scope),
-    /// Take part in a leader election, and print the current leader
-    #[command(after_help = help::ELECT)]
-    Elect(elect::ElectArgs),
-    /// Set up a database to reject writes from previous lease holders
-    #[command(subcommand)]
-    Fence(crate::commands::fence::Fence),
-    /// Send heartbeats to show that this node is alive
-    #[command(after_help = help::HEARTBEAT)]
-    Heartbeat(heartbeat::HeartbeatArgs),
-    /// Hand over the leases of local processes as soon as they crash
-    #[command(after_help = help::GUARD)]
-    Guard(crate::commands::guard::GuardArgs),
-    /// Show which nodes are alive
-    #[command(after_help = "Example:\n  tenure nodes -l zone=a -w")]
-    Nodes(nodes::NodesArgs),
     /// Show a live dashboard of leases, heartbeats and replica health
     #[command(after_help = help::TOP)]
     Top(top::TopArgs),
-    /// Run an MCP server on stdin and stdout, so that an AI agent can claim resources
-    #[command(after_help = help::MCP)]
-    Mcp(mcp::args::McpArgs),
     /// Show your authenticated identity
     #[command(after_help = "Example:\n  tenure whoami --context prod")]
     Whoami,
     /// Check whether you have permission for an action
     #[command(after_help = help::CAN)]
     Can(access::CanArgs),
-    /// Inspect and manage the cluster
-    #[command(subcommand)]
-    #[command(after_help = "Example:\n  tenure cluster health")]
-    Cluster(Cluster),
     /// Manage contexts, which are named sets of global options
     #[command(subcommand)]
     #[command(after_help = "Example:\n  tenure context use prod")]
     Context(context::ContextArgs),
+    /// Print a shell completion script
+    #[command(after_help = help::COMPLETIONS)]
+    Completions {
+        /// Shell to generate the script for
+        shell: clap_complete::Shell,
+    },
+    /// Run a command on a schedule, with each run on one of several machines
+    #[command(after_help = help::CRON)]
+    Cron(cron::CronArgs),
+    /// Show job status, or run, pause, resume or cancel a job
+    #[command(after_help = help::JOBS)]
+    Jobs(jobs::JobsArgs),
+    /// Distribute shards among workers, and run a command for each assigned shard
+    #[command(after_help = help::SHARDS)]
+    Shards(shards::ShardsArgs),
+    /// List shard groups with their workers and any failing or unassigned shards
+    #[command(after_help = "Example:\n  tenure groups -A")]
+    Groups(read::Scope),
+    /// Set up a database to reject writes from previous lease holders
+    #[command(subcommand)]
+    Fence(crate::commands::fence::Fence),
+    /// Run an MCP server on stdin and stdout, so that an AI agent can claim resources
+    #[command(after_help = help::MCP)]
+    Mcp(mcp::args::McpArgs),
     /// Print a kubeconfig that connects kubectl and other Kubernetes clients to Tenure
     #[command(after_help = help::KUBECONFIG)]
     Kubeconfig(kubeconfig::KubeconfigArgs),
@@ -278,12 +284,6 @@ pub(crate) enum Command {
     /// Print the version, as --version does
     #[command(hide = true)]
     Version,
-    /// Print a shell completion script
-    #[command(after_help = help::COMPLETIONS)]
-    Completions {
-        /// Shell to generate the script for
-        shell: clap_complete::Shell,
-    },
 }
 
 #[cfg(test)]

@@ -2,8 +2,10 @@
 
 pub(crate) const OVERVIEW: &str = "\
 Examples:
+  tenure elect scheduler                        Campaign in an election
   tenure exec report -- ./report.sh             Run a command on one machine at a time
-  tenure help cron                              Show a command's options and examples
+  tenure why scheduler                          Explain why the leader changed
+  tenure help exec                              Show a command's options and examples
 
 Exit codes:
   0    success

@@ -16,7 +16,7 @@ use crate::base::{
     timer_thread::Timer,
 };
 
-/// The longest time between two readings of the clock. docs/guarantees.md derives an error bound from it.
+/// The longest time between two readings of the clock. docs/reference/guarantees.md derives an error bound from it.
 const READ_INTERVAL: Duration = Duration::from_millis(250);
 /// How far tokio's timers may fall behind before the sleepers are woken.
 const TOLERATED_LAG_NS: i128 = 2_000_000;

@@ -1,5 +1,5 @@
 //! The task behind a stream of renewals. It hedges: while a replica is silent, the unanswered messages also go to a
-//! second one, and then to a third. The first answer wins. docs/sdks.md has the rule, which all SDKs share.
+//! second one, and then to a third. The first answer wins. See docs/contributing/sdk-rules.md.
 //!
 //! **Invariant**: every open attempt carries all unanswered messages, in order, and an answer counts from the sending
 //! of its own attempt. No attempt is given up for its silence while one of its answers is of use.

@@ -1,7 +1,7 @@
 //! Moves a client to its home: the first of the nearest replicas in its own order of the endpoints.
 //!
 //! The order is random and never changes, so clients return to an even spread after any kill or restart, and those at
-//! home have nothing to do. docs/sdks.md has the rule, which all SDKs share.
+//! home have nothing to do. See docs/contributing/sdk-rules.md.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 

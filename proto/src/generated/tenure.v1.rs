@@ -225,7 +225,7 @@ pub struct Hold {
     #[prost(bool, tag = "9")]
     pub done: bool,
     /// The time of the last grant or renewal before expiry, by the Raft leader's wall clock. The holder may have stopped
-    /// at any point after this time. Set only if ownership expired, and only from cluster version 7.
+    /// at any point after this time. Set only if ownership expired.
     #[prost(message, optional, tag = "10")]
     pub renew_time: ::core::option::Option<::prost_types::Timestamp>,
     /// The result of the work. Unset if the holder did not report a result.
@@ -325,12 +325,10 @@ pub mod hold {
         }
     }
 }
-/// Requests a lease.
+/// Requests a lease. The first three fields are enough to try a lock, and an election or a waiting lock adds the next
+/// three. Leave the fields marked "Optional" and "Only for" unset unless you need them.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AcquireRequest {
-    /// The namespace of the lease; empty means "default".
-    #[prost(string, tag = "1")]
-    pub namespace: ::prost::alloc::string::String,
     /// The name of the lease. A lease that does not exist is created.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
@@ -341,77 +339,79 @@ pub struct AcquireRequest {
     /// overridden by the cluster's min_duration and max_duration.
     #[prost(message, optional, tag = "4")]
     pub duration: ::core::option::Option<::prost_types::Duration>,
-    /// An idempotency key that makes retries safe; at most 128 bytes. If empty, the replica generates and returns an id. A
-    /// numbered request has an id of the form "tenure.dev/CLIENT/NUMBER/ANYTHING", where CLIENT is a random string without
-    /// slashes and NUMBER counts that client's requests from 1. From cluster version 7, there is no limit on how many
-    /// grants with numbered ids can end in a namespace. A numbered request that is overtaken by very many others may
-    /// receive ended with token 0 and UNKNOWN_TOKEN. In that case, retry with a new id.
-    #[prost(string, tag = "5")]
-    pub request_id: ::prost::alloc::string::String,
     /// How long to wait in the queue if another client holds the lease. If unset, the call does not wait.
     #[prost(message, optional, tag = "6")]
     pub wait_for: ::core::option::Option<::prost_types::Duration>,
-    /// Takes over the lease from a holder with the same name. The new token fences the old process.
-    #[prost(bool, tag = "7")]
-    pub reclaim: bool,
-    /// Data to publish with the grant, such as an address; at most 4 KiB.
+    /// An idempotency key that makes retries safe, such as a UUID; at most 128 bytes. If empty, the replica generates and
+    /// returns an id. A client with a very high request rate should number its ids: "tenure.dev/CLIENT/NUMBER/ANYTHING",
+    /// where CLIENT is a random string without slashes and NUMBER counts that client's requests from 1. There is no limit
+    /// on how many grants with numbered ids can end in a namespace. A numbered request that is overtaken by very many
+    /// others may receive ended with token 0 and UNKNOWN_TOKEN. In that case, retry with a new id.
+    #[prost(string, tag = "5")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Makes the replica resend queued, without the lease field, while the stream is idle. These heartbeats keep the
+    /// stream open through proxies and let you distinguish a long wait from a dead replica.
+    #[prost(bool, tag = "19")]
+    pub heartbeats: bool,
+    /// Optional. The namespace of the lease; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// Optional. Data to publish with the grant, such as an address; at most 4 KiB.
     #[prost(bytes = "bytes", tag = "8")]
     pub holder_data: ::prost::bytes::Bytes,
-    /// The retention of the lease, if this call creates it; 1 hour when unset.
-    #[prost(message, optional, tag = "9")]
-    pub retention: ::core::option::Option<::prost_types::Duration>,
-    /// The labels of the lease, if this call creates it.
+    /// Optional. Takes over the lease from a holder with the same name. The new token fences the old process.
+    #[prost(bool, tag = "7")]
+    pub reclaim: bool,
+    /// Optional. The labels of the lease, if this call creates it.
     #[prost(map = "string, string", tag = "10")]
     pub labels: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// The annotations of the lease, if this call creates it.
+    /// Optional. The annotations of the lease, if this call creates it.
     #[prost(map = "string, string", tag = "11")]
     pub annotations: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Requests a sublease instead of the whole lease. Cannot be combined with reclaim. This field and all later fields
-    /// require cluster version 7. Older replicas ignore them, so check that the granted lease has the share, priority and
-    /// due_time that you requested.
-    #[prost(message, optional, tag = "12")]
-    pub share: ::core::option::Option<Share>,
-    /// Joins a worker group with this many shards; at most 131,072. Subleases 0 to shards - 1 are distributed among the
-    /// workers. The caller stays in the group for wait_for (24 hours by default), or until it releases its request_id.
-    /// Joining again with the same holder name ends the first membership with RECLAIMED. With reclaim, the holder's
-    /// existing shards get new tokens; a retry may omit reclaim. For workers, drain defaults to 30 seconds. Cannot be
-    /// combined with share, priority, preempt_after or due_time. While the lease is in use, a request with a different or
-    /// missing shard count fails with SHARDS_MISMATCH.
-    #[prost(uint32, tag = "13")]
-    pub shards: u32,
-    /// The queue priority. Waiters are ordered by highest priority first, then by arrival.
+    /// Optional. The retention of the lease, if this call creates it; 1 hour when unset.
+    #[prost(message, optional, tag = "9")]
+    pub retention: ::core::option::Option<::prost_types::Duration>,
+    /// Only for priorities. Waiters are ordered by highest priority first, then by arrival.
     #[prost(int64, tag = "14")]
     pub priority: i64,
-    /// How long to wait before asking the holder to yield; at most 24 hours. Unset means never. Applies only if this
-    /// request is first in the queue, and the holder has a lower priority and specified a drain time.
+    /// Only for priorities. How long to wait before asking the holder to yield; at most 24 hours. Unset means never.
+    /// Applies only if this request is first in the queue, and the holder has a lower priority and specified a drain time.
     #[prost(message, optional, tag = "15")]
     pub preempt_after: ::core::option::Option<::prost_types::Duration>,
-    /// The time this holder needs to step down; at most 24 hours. Setting it allows higher-priority waiters to preempt the
-    /// holder. If unset, only a Yield call makes the holder yield.
+    /// Only for priorities, yields and shards. The time this holder needs to step down; at most 24 hours. Setting it
+    /// allows higher-priority waiters to preempt the holder. If unset, only a Yield call makes the holder yield.
     #[prost(message, optional, tag = "16")]
     pub drain: ::core::option::Option<::prost_types::Duration>,
-    /// The scheduled time that identifies a job run. Must be a whole second, at most 60 seconds ahead of the replica's
-    /// clock. Once this or a later scheduled time is completed, the request ends with ALREADY_DONE, either immediately or
-    /// while queued. Cannot be combined with share.
+    /// Only for semaphores and read locks. Requests a sublease instead of the whole lease. Cannot be combined with
+    /// reclaim.
+    #[prost(message, optional, tag = "12")]
+    pub share: ::core::option::Option<Share>,
+    /// Only for shards. Joins a worker group with this many shards; at most 131,072. Subleases 0 to shards - 1 are
+    /// distributed among the workers. The caller never receives granted: it receives queued first, followed by offered
+    /// messages. It stays in the group for wait_for (24 hours by default), or until it releases its request_id. Joining
+    /// again with the same holder name ends the first membership with RECLAIMED. With reclaim, the holder's existing
+    /// shards get new tokens; a retry may omit reclaim. For workers, drain defaults to 30 seconds. Cannot be combined with
+    /// share, priority, preempt_after or due_time. While the lease is in use, a request with a different or missing shard
+    /// count fails with SHARDS_MISMATCH.
+    #[prost(uint32, tag = "13")]
+    pub shards: u32,
+    /// Only for jobs. The scheduled time that identifies a job run. Must be a whole second, at most 60 seconds ahead of
+    /// the replica's clock. Once this or a later scheduled time is completed, the request ends with ALREADY_DONE, either
+    /// immediately or while queued. Cannot be combined with share.
     #[prost(message, optional, tag = "17")]
     pub due_time: ::core::option::Option<::prost_types::Timestamp>,
-    /// Acquires the lease only for a run in the job record: the next scheduled run if due_time is set, or otherwise the
-    /// on-demand run. If the record has no matching run, the request ends with ALREADY_DONE, either immediately or while
-    /// queued. While the job is paused, every request with a due_time ends with ALREADY_DONE. Cannot be combined with
-    /// share or shards. Requires cluster version 8.
+    /// Only for jobs. Acquires the lease only for a run in the job record: the next scheduled run if due_time is set, or
+    /// otherwise the on-demand run. If the record has no matching run, the request ends with ALREADY_DONE, either
+    /// immediately or while queued. While the job is paused, every request with a due_time ends with ALREADY_DONE. Cannot
+    /// be combined with share or shards.
     #[prost(bool, tag = "18")]
     pub follows_job: bool,
-    /// Makes the replica resend queued, without the lease field, while the stream is idle. These heartbeats keep the
-    /// stream open through proxies and let you distinguish a long wait from a dead replica. Ignored by replicas before
-    /// 0.1.5.
-    #[prost(bool, tag = "19")]
-    pub heartbeats: bool,
 }
 /// Reports the progress of an Acquire call.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -469,7 +469,7 @@ pub struct Granted {
     pub must_renew: bool,
     /// How long a grant from the queue lasts without a renewal, measured from when you sent this call (not an earlier
     /// attempt). Even if must_renew is set, you can rely on the lease for the rest of this time while you renew it. Unset
-    /// if unknown to the replica, and before cluster version 7.
+    /// if unknown to the replica.
     #[prost(message, optional, tag = "3")]
     pub valid_for: ::core::option::Option<::prost_types::Duration>,
 }
@@ -529,8 +529,7 @@ pub struct RenewItem {
     #[prost(string, tag = "4")]
     pub name: ::prost::alloc::string::String,
     /// Replaces the lease's holder_data without changing the token; at most 4 KiB. If unset, the data is unchanged.
-    /// Watches receive an UPDATED event if the data differs. At most 16 items per request can set this field. Requires
-    /// cluster version 6.
+    /// Watches receive an UPDATED event if the data differs. At most 16 items per request can set this field.
     #[prost(bytes = "vec", optional, tag = "5")]
     pub holder_data: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
     /// Orders holder_data updates within one ownership period. Start at 1, increment for each new value, and reuse the
@@ -635,11 +634,10 @@ pub struct ReleaseRequest {
     #[prost(string, tag = "5")]
     pub holder: ::prost::alloc::string::String,
     /// The holder name of the waiter to receive the lease next, regardless of queue position. The release succeeds even if
-    /// no waiter has this name. Use with token. Requires cluster version 7.
+    /// no waiter has this name. Use with token.
     #[prost(string, tag = "6")]
     pub successor: ::prost::alloc::string::String,
-    /// The result of the work. Use with token. Only the first result of an ownership period is stored. Ignored before
-    /// cluster version 8.
+    /// The result of the work. Use with token. Only the first result of an ownership period is stored.
     #[prost(message, optional, tag = "7")]
     pub result: ::core::option::Option<HoldResult>,
     /// Why the holder stopped, for the history. Use with token. You can send it even after the lease has expired or was
@@ -680,7 +678,8 @@ pub mod release_response {
         Unspecified = 0,
         /// The caller was holding or waiting for the lease, and has now released it or left the queue.
         Released = 1,
-        /// Ownership had already ended: the token is the lease's latest token, or is recorded as released.
+        /// Ownership had already ended, possibly by an earlier attempt of this call: the token is the lease's latest token,
+        /// or is recorded as released.
         AlreadyReleased = 2,
         /// Another token holds the lease or has held it since, and the caller's token is not recorded as released. Also
         /// returned if you release a reclaimed lease by request_id before its first renewal; release it by token instead.
@@ -824,7 +823,7 @@ pub struct CompleteRequest {
     /// The fencing token of a grant that has a due_time.
     #[prost(uint64, tag = "3")]
     pub token: u64,
-    /// The result of the run. This field and all later fields are ignored before cluster version 8.
+    /// The result of the run.
     #[prost(message, optional, tag = "4")]
     pub result: ::core::option::Option<HoldResult>,
     /// The next run, used to detect when the job is overdue. Applies only if it is scheduled after the completed run and
@@ -1748,7 +1747,7 @@ pub struct Job {
     /// except when a schedule's last runner leaves.
     #[prost(message, repeated, tag = "9")]
     pub runners: ::prost::alloc::vec::Vec<job::Runner>,
-    /// Unset until the record is first written under cluster version 9.
+    /// The runs that were missed, given up or skipped. Unset if the record is older than this field.
     #[prost(message, optional, tag = "10")]
     pub account: ::core::option::Option<job::Account>,
 }
@@ -2086,8 +2085,7 @@ pub struct UpdateJobRequest {
     #[prost(bool, tag = "11")]
     pub gives_up: bool,
     /// The unstarted scheduled runs that next advances past. If unset, the cluster records the stored next run as omitted
-    /// for an unknown reason. For SKIP, the runs to skip, if known. This field and all later fields are ignored before
-    /// cluster version 9.
+    /// for an unknown reason. For SKIP, the runs to skip, if known.
     #[prost(message, optional, tag = "12")]
     pub left_out: ::core::option::Option<LeftOut>,
     /// A non-zero number shared by all runners that were started with the same schedules.
@@ -2212,6 +2210,9 @@ pub mod lease_service_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// Grants, renews, hands over and reads leases. You can send any call to any replica.
+    ///
+    /// The core is Acquire, Renew, Release and Watch, which are enough for an election, a lock or a heartbeat. The calls
+    /// after them read, explain and manage leases. Complete and UpdateJob are only for jobs.
     #[derive(Debug, Clone)]
     pub struct LeaseServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2295,8 +2296,7 @@ pub mod lease_service_client {
         /// Acquires a lease. Without wait_for, the stream has one response: granted or denied. With wait_for, it reports the
         /// caller's queue position and ends with granted, or with denied if the wait times out. A retry with the same
         /// request_id, lease and holder never creates a second grant, and may use a different wait_for. Cancelling the call
-        /// detaches the waiter, as a broken stream does. To remove the waiter immediately, release it by request_id. A worker
-        /// (see shards) never receives granted: it receives queued first, followed by offered messages.
+        /// detaches the waiter, as a broken stream does. To remove the waiter immediately, release it by request_id.
         pub async fn acquire(
             &mut self,
             request: impl tonic::IntoRequest<super::AcquireRequest>,
@@ -2347,7 +2347,8 @@ pub mod lease_service_client {
                 .insert(GrpcMethod::new("tenure.v1.LeaseService", "Renew"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Releases a lease and atomically grants it to the next waiter. Safe to retry.
+        /// Releases a lease and atomically grants it to the next waiter. Safe to retry. A retry can return ALREADY_RELEASED
+        /// although your own first attempt released the lease, so treat that outcome as success.
         pub async fn release(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseRequest>,
@@ -2372,15 +2373,13 @@ pub mod lease_service_client {
                 .insert(GrpcMethod::new("tenure.v1.LeaseService", "Release"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends the requests of a process that has died, in one step. Its waiters leave their queues, and its leases and
-        /// shards expire now, with the failure "the process died". Call it only with proof that the process has exited, as
-        /// `tenure guard` does: otherwise a lease can have two holders. Requires cluster version 11, and the acquire
-        /// permission on every lease. Only the user who sent a request can end it. Safe to retry.
-        pub async fn abandon(
+        /// Streams changes in order, without gaps or duplicates. If it fails with OUT_OF_RANGE, call List again and watch
+        /// after the revision in the List response.
+        pub async fn watch(
             &mut self,
-            request: impl tonic::IntoRequest<super::AbandonRequest>,
+            request: impl tonic::IntoRequest<super::WatchRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::AbandonResponse>,
+            tonic::Response<tonic::codec::Streaming<super::WatchResponse>>,
             tonic::Status,
         > {
             self.inner
@@ -2393,116 +2392,12 @@ pub mod lease_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/tenure.v1.LeaseService/Abandon",
+                "/tenure.v1.LeaseService/Watch",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Abandon"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Removes the holder without its cooperation and atomically grants the lease to the next waiter. The lease is not
-        /// deleted. The holder finds out at its next renewal; until then, only the fencing token protects your resources. Safe
-        /// to retry if you specify a token. Requires cluster version 6.
-        pub async fn revoke(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RevokeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RevokeResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tenure.v1.LeaseService/Revoke",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Revoke"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Asks a holder to step down. During the drain time, renewals succeed and notify the holder of the request. Later
-        /// renewals are rejected. Ownership ends only on release or expiry, so two holders never overlap. A yield cannot be
-        /// withdrawn or postponed. Safe to retry if you specify a token, although a delayed duplicate can reinstate the
-        /// successor that it specifies. Requires cluster version 7 and the revoke permission.
-        pub async fn r#yield(
-            &mut self,
-            request: impl tonic::IntoRequest<super::YieldRequest>,
-        ) -> std::result::Result<tonic::Response<super::YieldResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tenure.v1.LeaseService/Yield",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Yield"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Marks the holder's scheduled time (due_time) as done, so that requests for the same or an earlier time are no
-        /// longer granted. The holder keeps the lease. Call it after the work for at-least-once execution, or before the work
-        /// for at-most-once execution. Fails with HOLD_ENDED if ownership ended before the run was completed. Safe to retry.
-        /// Requires cluster version 7.
-        pub async fn complete(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CompleteRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CompleteResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tenure.v1.LeaseService/Complete",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Complete"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Updates a job record. ATTEND and LEAVE require the acquire permission on the lease and are safe to retry. Other
-        /// actions require the revoke permission. This call never raises the cluster version. It requires version 8, or
-        /// version 9 for SKIP and later actions, and otherwise fails with CLUSTER_VERSION_TOO_OLD.
-        pub async fn update_job(
-            &mut self,
-            request: impl tonic::IntoRequest<super::UpdateJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateJobResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tenure.v1.LeaseService/UpdateJob",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tenure.v1.LeaseService", "UpdateJob"));
-            self.inner.unary(req, path, codec).await
+                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Watch"));
+            self.inner.server_streaming(req, path, codec).await
         }
         /// Returns one lease.
         pub async fn get(
@@ -2548,78 +2443,6 @@ pub mod lease_service_client {
                 .insert(GrpcMethod::new("tenure.v1.LeaseService", "List"));
             self.inner.unary(req, path, codec).await
         }
-        /// Streams changes in order, without gaps or duplicates. If it fails with OUT_OF_RANGE, call List again and watch
-        /// after the revision in the List response.
-        pub async fn watch(
-            &mut self,
-            request: impl tonic::IntoRequest<super::WatchRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::WatchResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tenure.v1.LeaseService/Watch",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Watch"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Creates a lease, or updates its labels, annotations and retention. The holder is unchanged unless you set hold.
-        /// With hold, the update and the grant are atomic: either both succeed or nothing changes.
-        pub async fn put(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PutRequest>,
-        ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tenure.v1.LeaseService/Put",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Put"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a lease. Fails if the lease has a holder or waiters, unless force is set. If you delete a paused job and
-        /// one of its runners registers it again, the job stays paused. Cluster version 9 rejects that deletion instead.
-        pub async fn delete(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tenure.v1.LeaseService/Delete",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Delete"));
-            self.inner.unary(req, path, codec).await
-        }
         /// Returns a lease's ownership history, newest first. Each entry has the holder, start and end times, token and end
         /// reason.
         pub async fn history(
@@ -2644,30 +2467,6 @@ pub mod lease_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("tenure.v1.LeaseService", "History"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Adds a holder's report to the history without releasing the lease, for a holder that lets its lease expire. It
-        /// changes nothing else. A report is ignored if its token is unknown or belongs to another user, and before cluster
-        /// version 11. Requires the acquire permission. Safe to retry.
-        pub async fn report(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReportRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tenure.v1.LeaseService/Report",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Report"));
             self.inner.unary(req, path, codec).await
         }
         /// Explains why a lease's holder changed: the latest change, or the one nearest to a time. Requires the history
@@ -2722,6 +2521,207 @@ pub mod lease_service_client {
                 .insert(GrpcMethod::new("tenure.v1.LeaseService", "ListEnded"));
             self.inner.unary(req, path, codec).await
         }
+        /// Asks a holder to step down. During the drain time, renewals succeed and notify the holder of the request. Later
+        /// renewals are rejected. Ownership ends only on release or expiry, so two holders never overlap. A yield cannot be
+        /// withdrawn or postponed. Safe to retry if you specify a token, although a delayed duplicate can reinstate the
+        /// successor that it specifies. Requires the revoke permission.
+        pub async fn r#yield(
+            &mut self,
+            request: impl tonic::IntoRequest<super::YieldRequest>,
+        ) -> std::result::Result<tonic::Response<super::YieldResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tenure.v1.LeaseService/Yield",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Yield"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes the holder without its cooperation and atomically grants the lease to the next waiter. The lease is not
+        /// deleted. The holder finds out at its next renewal; until then, only the fencing token protects your resources. Safe
+        /// to retry if you specify a token.
+        pub async fn revoke(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokeRequest>,
+        ) -> std::result::Result<tonic::Response<super::RevokeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tenure.v1.LeaseService/Revoke",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Revoke"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a lease, or updates its labels, annotations and retention. The holder is unchanged unless you set hold.
+        /// With hold, the update and the grant are atomic: either both succeed or nothing changes.
+        pub async fn put(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutRequest>,
+        ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tenure.v1.LeaseService/Put",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Put"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a lease. Fails if the lease has a holder or waiters, unless force is set. If you delete a paused job and
+        /// one of its runners registers it again, the job stays paused.
+        pub async fn delete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tenure.v1.LeaseService/Delete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Delete"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds a holder's report to the history without releasing the lease, for a holder that lets its lease expire. It
+        /// changes nothing else. A report is ignored if its token is unknown or belongs to another user, and before cluster
+        /// version 11. Requires the acquire permission. Safe to retry.
+        pub async fn report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReportResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tenure.v1.LeaseService/Report",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Report"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends the requests of a process that has died, in one step. Its waiters leave their queues, and its leases and
+        /// shards expire now, with the failure "the process died". Call it only with proof that the process has exited, as
+        /// `tenure guard` does: otherwise a lease can have two holders. Requires cluster version 11, and the acquire
+        /// permission on every lease. Only the user who sent a request can end it. Safe to retry.
+        pub async fn abandon(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AbandonRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AbandonResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tenure.v1.LeaseService/Abandon",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Abandon"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Optional, for jobs. Marks the holder's scheduled time (due_time) as done, so that requests for the same or an
+        /// earlier time are no longer granted. The holder keeps the lease. Call it after the work for at-least-once execution,
+        /// or before the work for at-most-once execution. Fails with HOLD_ENDED if ownership ended before the run was
+        /// completed. Safe to retry.
+        pub async fn complete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tenure.v1.LeaseService/Complete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.v1.LeaseService", "Complete"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Optional, for jobs. Updates a job record. ATTEND and LEAVE require the acquire permission on the lease and are safe
+        /// to retry. Other actions require the revoke permission.
+        pub async fn update_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tenure.v1.LeaseService/UpdateJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tenure.v1.LeaseService", "UpdateJob"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2746,8 +2746,7 @@ pub mod lease_service_server {
         /// Acquires a lease. Without wait_for, the stream has one response: granted or denied. With wait_for, it reports the
         /// caller's queue position and ends with granted, or with denied if the wait times out. A retry with the same
         /// request_id, lease and holder never creates a second grant, and may use a different wait_for. Cancelling the call
-        /// detaches the waiter, as a broken stream does. To remove the waiter immediately, release it by request_id. A worker
-        /// (see shards) never receives granted: it receives queued first, followed by offered messages.
+        /// detaches the waiter, as a broken stream does. To remove the waiter immediately, release it by request_id.
         async fn acquire(
             &self,
             request: tonic::Request<super::AcquireRequest>,
@@ -2764,65 +2763,12 @@ pub mod lease_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::RenewRequest>>,
         ) -> std::result::Result<tonic::Response<Self::RenewStream>, tonic::Status>;
-        /// Releases a lease and atomically grants it to the next waiter. Safe to retry.
+        /// Releases a lease and atomically grants it to the next waiter. Safe to retry. A retry can return ALREADY_RELEASED
+        /// although your own first attempt released the lease, so treat that outcome as success.
         async fn release(
             &self,
             request: tonic::Request<super::ReleaseRequest>,
         ) -> std::result::Result<tonic::Response<super::ReleaseResponse>, tonic::Status>;
-        /// Ends the requests of a process that has died, in one step. Its waiters leave their queues, and its leases and
-        /// shards expire now, with the failure "the process died". Call it only with proof that the process has exited, as
-        /// `tenure guard` does: otherwise a lease can have two holders. Requires cluster version 11, and the acquire
-        /// permission on every lease. Only the user who sent a request can end it. Safe to retry.
-        async fn abandon(
-            &self,
-            request: tonic::Request<super::AbandonRequest>,
-        ) -> std::result::Result<tonic::Response<super::AbandonResponse>, tonic::Status> { let _ = request; Err(tonic::Status::unimplemented("")) }
-        /// Removes the holder without its cooperation and atomically grants the lease to the next waiter. The lease is not
-        /// deleted. The holder finds out at its next renewal; until then, only the fencing token protects your resources. Safe
-        /// to retry if you specify a token. Requires cluster version 6.
-        async fn revoke(
-            &self,
-            request: tonic::Request<super::RevokeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RevokeResponse>, tonic::Status>;
-        /// Asks a holder to step down. During the drain time, renewals succeed and notify the holder of the request. Later
-        /// renewals are rejected. Ownership ends only on release or expiry, so two holders never overlap. A yield cannot be
-        /// withdrawn or postponed. Safe to retry if you specify a token, although a delayed duplicate can reinstate the
-        /// successor that it specifies. Requires cluster version 7 and the revoke permission.
-        async fn r#yield(
-            &self,
-            request: tonic::Request<super::YieldRequest>,
-        ) -> std::result::Result<tonic::Response<super::YieldResponse>, tonic::Status> { let _ = request; Err(tonic::Status::unimplemented("")) }
-        /// Marks the holder's scheduled time (due_time) as done, so that requests for the same or an earlier time are no
-        /// longer granted. The holder keeps the lease. Call it after the work for at-least-once execution, or before the work
-        /// for at-most-once execution. Fails with HOLD_ENDED if ownership ended before the run was completed. Safe to retry.
-        /// Requires cluster version 7.
-        async fn complete(
-            &self,
-            request: tonic::Request<super::CompleteRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CompleteResponse>,
-            tonic::Status,
-        > { let _ = request; Err(tonic::Status::unimplemented("")) }
-        /// Updates a job record. ATTEND and LEAVE require the acquire permission on the lease and are safe to retry. Other
-        /// actions require the revoke permission. This call never raises the cluster version. It requires version 8, or
-        /// version 9 for SKIP and later actions, and otherwise fails with CLUSTER_VERSION_TOO_OLD.
-        async fn update_job(
-            &self,
-            request: tonic::Request<super::UpdateJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateJobResponse>,
-            tonic::Status,
-        > { let _ = request; Err(tonic::Status::unimplemented("")) }
-        /// Returns one lease.
-        async fn get(
-            &self,
-            request: tonic::Request<super::GetRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetResponse>, tonic::Status>;
-        /// Lists leases, ordered by namespace and name. All pages reflect the state at the first page's revision.
-        async fn list(
-            &self,
-            request: tonic::Request<super::ListRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListResponse>, tonic::Status>;
         /// Server streaming response type for the Watch method.
         type WatchStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::WatchResponse, tonic::Status>,
@@ -2835,31 +2781,22 @@ pub mod lease_service_server {
             &self,
             request: tonic::Request<super::WatchRequest>,
         ) -> std::result::Result<tonic::Response<Self::WatchStream>, tonic::Status>;
-        /// Creates a lease, or updates its labels, annotations and retention. The holder is unchanged unless you set hold.
-        /// With hold, the update and the grant are atomic: either both succeed or nothing changes.
-        async fn put(
+        /// Returns one lease.
+        async fn get(
             &self,
-            request: tonic::Request<super::PutRequest>,
-        ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status>;
-        /// Deletes a lease. Fails if the lease has a holder or waiters, unless force is set. If you delete a paused job and
-        /// one of its runners registers it again, the job stays paused. Cluster version 9 rejects that deletion instead.
-        async fn delete(
+            request: tonic::Request<super::GetRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetResponse>, tonic::Status>;
+        /// Lists leases, ordered by namespace and name. All pages reflect the state at the first page's revision.
+        async fn list(
             &self,
-            request: tonic::Request<super::DeleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
+            request: tonic::Request<super::ListRequest>,
+        ) -> std::result::Result<tonic::Response<super::ListResponse>, tonic::Status>;
         /// Returns a lease's ownership history, newest first. Each entry has the holder, start and end times, token and end
         /// reason.
         async fn history(
             &self,
             request: tonic::Request<super::HistoryRequest>,
         ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
-        /// Adds a holder's report to the history without releasing the lease, for a holder that lets its lease expire. It
-        /// changes nothing else. A report is ignored if its token is unknown or belongs to another user, and before cluster
-        /// version 11. Requires the acquire permission. Safe to retry.
-        async fn report(
-            &self,
-            request: tonic::Request<super::ReportRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportResponse>, tonic::Status> { let _ = request; Err(tonic::Status::unimplemented("")) }
         /// Explains why a lease's holder changed: the latest change, or the one nearest to a time. Requires the history
         /// permission.
         async fn explain(
@@ -2875,8 +2812,73 @@ pub mod lease_service_server {
             tonic::Response<super::ListEndedResponse>,
             tonic::Status,
         > { let _ = request; Err(tonic::Status::unimplemented("")) }
+        /// Asks a holder to step down. During the drain time, renewals succeed and notify the holder of the request. Later
+        /// renewals are rejected. Ownership ends only on release or expiry, so two holders never overlap. A yield cannot be
+        /// withdrawn or postponed. Safe to retry if you specify a token, although a delayed duplicate can reinstate the
+        /// successor that it specifies. Requires the revoke permission.
+        async fn r#yield(
+            &self,
+            request: tonic::Request<super::YieldRequest>,
+        ) -> std::result::Result<tonic::Response<super::YieldResponse>, tonic::Status> { let _ = request; Err(tonic::Status::unimplemented("")) }
+        /// Removes the holder without its cooperation and atomically grants the lease to the next waiter. The lease is not
+        /// deleted. The holder finds out at its next renewal; until then, only the fencing token protects your resources. Safe
+        /// to retry if you specify a token.
+        async fn revoke(
+            &self,
+            request: tonic::Request<super::RevokeRequest>,
+        ) -> std::result::Result<tonic::Response<super::RevokeResponse>, tonic::Status>;
+        /// Creates a lease, or updates its labels, annotations and retention. The holder is unchanged unless you set hold.
+        /// With hold, the update and the grant are atomic: either both succeed or nothing changes.
+        async fn put(
+            &self,
+            request: tonic::Request<super::PutRequest>,
+        ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status>;
+        /// Deletes a lease. Fails if the lease has a holder or waiters, unless force is set. If you delete a paused job and
+        /// one of its runners registers it again, the job stays paused.
+        async fn delete(
+            &self,
+            request: tonic::Request<super::DeleteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
+        /// Adds a holder's report to the history without releasing the lease, for a holder that lets its lease expire. It
+        /// changes nothing else. A report is ignored if its token is unknown or belongs to another user, and before cluster
+        /// version 11. Requires the acquire permission. Safe to retry.
+        async fn report(
+            &self,
+            request: tonic::Request<super::ReportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReportResponse>, tonic::Status> { let _ = request; Err(tonic::Status::unimplemented("")) }
+        /// Ends the requests of a process that has died, in one step. Its waiters leave their queues, and its leases and
+        /// shards expire now, with the failure "the process died". Call it only with proof that the process has exited, as
+        /// `tenure guard` does: otherwise a lease can have two holders. Requires cluster version 11, and the acquire
+        /// permission on every lease. Only the user who sent a request can end it. Safe to retry.
+        async fn abandon(
+            &self,
+            request: tonic::Request<super::AbandonRequest>,
+        ) -> std::result::Result<tonic::Response<super::AbandonResponse>, tonic::Status> { let _ = request; Err(tonic::Status::unimplemented("")) }
+        /// Optional, for jobs. Marks the holder's scheduled time (due_time) as done, so that requests for the same or an
+        /// earlier time are no longer granted. The holder keeps the lease. Call it after the work for at-least-once execution,
+        /// or before the work for at-most-once execution. Fails with HOLD_ENDED if ownership ended before the run was
+        /// completed. Safe to retry.
+        async fn complete(
+            &self,
+            request: tonic::Request<super::CompleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteResponse>,
+            tonic::Status,
+        > { let _ = request; Err(tonic::Status::unimplemented("")) }
+        /// Optional, for jobs. Updates a job record. ATTEND and LEAVE require the acquire permission on the lease and are safe
+        /// to retry. Other actions require the revoke permission.
+        async fn update_job(
+            &self,
+            request: tonic::Request<super::UpdateJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateJobResponse>,
+            tonic::Status,
+        > { let _ = request; Err(tonic::Status::unimplemented("")) }
     }
     /// Grants, renews, hands over and reads leases. You can send any call to any replica.
+    ///
+    /// The core is Acquire, Renew, Release and Watch, which are enough for an election, a lock or a heartbeat. The calls
+    /// after them read, explain and manage leases. Complete and UpdateJob are only for jobs.
     #[derive(Debug)]
     pub struct LeaseServiceServer<T> {
         inner: Arc<T>,
@@ -3092,25 +3094,26 @@ pub mod lease_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tenure.v1.LeaseService/Abandon" => {
+                "/tenure.v1.LeaseService/Watch" => {
                     #[allow(non_camel_case_types)]
-                    struct AbandonSvc<T: LeaseService>(pub Arc<T>);
+                    struct WatchSvc<T: LeaseService>(pub Arc<T>);
                     impl<
                         T: LeaseService,
-                    > tonic::server::UnaryService<super::AbandonRequest>
-                    for AbandonSvc<T> {
-                        type Response = super::AbandonResponse;
+                    > tonic::server::ServerStreamingService<super::WatchRequest>
+                    for WatchSvc<T> {
+                        type Response = super::WatchResponse;
+                        type ResponseStream = T::WatchStream;
                         type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
+                            tonic::Response<Self::ResponseStream>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::AbandonRequest>,
+                            request: tonic::Request<super::WatchRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as LeaseService>::abandon(&inner, request).await
+                                <T as LeaseService>::watch(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -3121,7 +3124,7 @@ pub mod lease_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = AbandonSvc(inner);
+                        let method = WatchSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3132,186 +3135,7 @@ pub mod lease_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tenure.v1.LeaseService/Revoke" => {
-                    #[allow(non_camel_case_types)]
-                    struct RevokeSvc<T: LeaseService>(pub Arc<T>);
-                    impl<
-                        T: LeaseService,
-                    > tonic::server::UnaryService<super::RevokeRequest>
-                    for RevokeSvc<T> {
-                        type Response = super::RevokeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RevokeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LeaseService>::revoke(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RevokeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tenure.v1.LeaseService/Yield" => {
-                    #[allow(non_camel_case_types)]
-                    struct YieldSvc<T: LeaseService>(pub Arc<T>);
-                    impl<
-                        T: LeaseService,
-                    > tonic::server::UnaryService<super::YieldRequest> for YieldSvc<T> {
-                        type Response = super::YieldResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::YieldRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LeaseService>::r#yield(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = YieldSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tenure.v1.LeaseService/Complete" => {
-                    #[allow(non_camel_case_types)]
-                    struct CompleteSvc<T: LeaseService>(pub Arc<T>);
-                    impl<
-                        T: LeaseService,
-                    > tonic::server::UnaryService<super::CompleteRequest>
-                    for CompleteSvc<T> {
-                        type Response = super::CompleteResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CompleteRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LeaseService>::complete(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CompleteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tenure.v1.LeaseService/UpdateJob" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateJobSvc<T: LeaseService>(pub Arc<T>);
-                    impl<
-                        T: LeaseService,
-                    > tonic::server::UnaryService<super::UpdateJobRequest>
-                    for UpdateJobSvc<T> {
-                        type Response = super::UpdateJobResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateJobRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LeaseService>::update_job(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateJobSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3402,26 +3226,25 @@ pub mod lease_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tenure.v1.LeaseService/Watch" => {
+                "/tenure.v1.LeaseService/History" => {
                     #[allow(non_camel_case_types)]
-                    struct WatchSvc<T: LeaseService>(pub Arc<T>);
+                    struct HistorySvc<T: LeaseService>(pub Arc<T>);
                     impl<
                         T: LeaseService,
-                    > tonic::server::ServerStreamingService<super::WatchRequest>
-                    for WatchSvc<T> {
-                        type Response = super::WatchResponse;
-                        type ResponseStream = T::WatchStream;
+                    > tonic::server::UnaryService<super::HistoryRequest>
+                    for HistorySvc<T> {
+                        type Response = super::HistoryResponse;
                         type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
+                            tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::WatchRequest>,
+                            request: tonic::Request<super::HistoryRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as LeaseService>::watch(&inner, request).await
+                                <T as LeaseService>::history(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -3432,7 +3255,7 @@ pub mod lease_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = WatchSvc(inner);
+                        let method = HistorySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3443,7 +3266,186 @@ pub mod lease_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.server_streaming(method, req).await;
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tenure.v1.LeaseService/Explain" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExplainSvc<T: LeaseService>(pub Arc<T>);
+                    impl<
+                        T: LeaseService,
+                    > tonic::server::UnaryService<super::ExplainRequest>
+                    for ExplainSvc<T> {
+                        type Response = super::ExplainResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExplainRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LeaseService>::explain(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExplainSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tenure.v1.LeaseService/ListEnded" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListEndedSvc<T: LeaseService>(pub Arc<T>);
+                    impl<
+                        T: LeaseService,
+                    > tonic::server::UnaryService<super::ListEndedRequest>
+                    for ListEndedSvc<T> {
+                        type Response = super::ListEndedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListEndedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LeaseService>::list_ended(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListEndedSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tenure.v1.LeaseService/Yield" => {
+                    #[allow(non_camel_case_types)]
+                    struct YieldSvc<T: LeaseService>(pub Arc<T>);
+                    impl<
+                        T: LeaseService,
+                    > tonic::server::UnaryService<super::YieldRequest> for YieldSvc<T> {
+                        type Response = super::YieldResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::YieldRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LeaseService>::r#yield(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = YieldSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tenure.v1.LeaseService/Revoke" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevokeSvc<T: LeaseService>(pub Arc<T>);
+                    impl<
+                        T: LeaseService,
+                    > tonic::server::UnaryService<super::RevokeRequest>
+                    for RevokeSvc<T> {
+                        type Response = super::RevokeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevokeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LeaseService>::revoke(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevokeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3536,51 +3538,6 @@ pub mod lease_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tenure.v1.LeaseService/History" => {
-                    #[allow(non_camel_case_types)]
-                    struct HistorySvc<T: LeaseService>(pub Arc<T>);
-                    impl<
-                        T: LeaseService,
-                    > tonic::server::UnaryService<super::HistoryRequest>
-                    for HistorySvc<T> {
-                        type Response = super::HistoryResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HistoryRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LeaseService>::history(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HistorySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
                 "/tenure.v1.LeaseService/Report" => {
                     #[allow(non_camel_case_types)]
                     struct ReportSvc<T: LeaseService>(pub Arc<T>);
@@ -3626,25 +3583,25 @@ pub mod lease_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tenure.v1.LeaseService/Explain" => {
+                "/tenure.v1.LeaseService/Abandon" => {
                     #[allow(non_camel_case_types)]
-                    struct ExplainSvc<T: LeaseService>(pub Arc<T>);
+                    struct AbandonSvc<T: LeaseService>(pub Arc<T>);
                     impl<
                         T: LeaseService,
-                    > tonic::server::UnaryService<super::ExplainRequest>
-                    for ExplainSvc<T> {
-                        type Response = super::ExplainResponse;
+                    > tonic::server::UnaryService<super::AbandonRequest>
+                    for AbandonSvc<T> {
+                        type Response = super::AbandonResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::ExplainRequest>,
+                            request: tonic::Request<super::AbandonRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as LeaseService>::explain(&inner, request).await
+                                <T as LeaseService>::abandon(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -3655,7 +3612,7 @@ pub mod lease_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = ExplainSvc(inner);
+                        let method = AbandonSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3671,25 +3628,25 @@ pub mod lease_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tenure.v1.LeaseService/ListEnded" => {
+                "/tenure.v1.LeaseService/Complete" => {
                     #[allow(non_camel_case_types)]
-                    struct ListEndedSvc<T: LeaseService>(pub Arc<T>);
+                    struct CompleteSvc<T: LeaseService>(pub Arc<T>);
                     impl<
                         T: LeaseService,
-                    > tonic::server::UnaryService<super::ListEndedRequest>
-                    for ListEndedSvc<T> {
-                        type Response = super::ListEndedResponse;
+                    > tonic::server::UnaryService<super::CompleteRequest>
+                    for CompleteSvc<T> {
+                        type Response = super::CompleteResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::ListEndedRequest>,
+                            request: tonic::Request<super::CompleteRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as LeaseService>::list_ended(&inner, request).await
+                                <T as LeaseService>::complete(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -3700,7 +3657,52 @@ pub mod lease_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = ListEndedSvc(inner);
+                        let method = CompleteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tenure.v1.LeaseService/UpdateJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateJobSvc<T: LeaseService>(pub Arc<T>);
+                    impl<
+                        T: LeaseService,
+                    > tonic::server::UnaryService<super::UpdateJobRequest>
+                    for UpdateJobSvc<T> {
+                        type Response = super::UpdateJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LeaseService>::update_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateJobSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

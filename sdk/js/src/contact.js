@@ -1,4 +1,4 @@
-// Tells whether a watch has contact with a quorum. docs/sdks.md has the rule, which all SDKs share.
+// Tells whether a watch has contact with a quorum. See docs/contributing/sdk-rules.md.
 import { now } from './clock.js';
 
 const AFTER_RESPONSE_MS = 12_000;

@@ -1,4 +1,4 @@
-// Finds the home of a client among the nearest replicas. docs/sdks.md has the rule, which all SDKs share.
+// Finds the home of a client among the nearest replicas. See docs/contributing/sdk-rules.md.
 import { setTimeout as pause } from 'node:timers/promises';
 
 /** @typedef {import('./endpoint.js').Endpoint} Endpoint */

@@ -1,4 +1,4 @@
-// Keeps the order in which a client tries the replicas. docs/sdks.md has the rule, which all SDKs share.
+// Keeps the order in which a client tries the replicas. See docs/contributing/sdk-rules.md.
 import { now } from './clock.js';
 
 /** @typedef {import('./endpoint.js').Endpoint} Endpoint */

@@ -1,4 +1,4 @@
-// Chooses the times of attempts. docs/sdks.md has the rules, which all SDKs share. Nothing here reads a clock.
+// Chooses the times of attempts. See docs/contributing/sdk-rules.md. Nothing here reads a clock.
 
 /** The time that one replica has for its first message. */
 export const ATTEMPT_TIMEOUT_MS = 3000;

@@ -1,4 +1,4 @@
-// Renews a batch of holds with a hedged request. docs/sdks.md has the rule, which all SDKs share.
+// Renews a batch of holds with a hedged request. See docs/contributing/sdk-rules.md.
 import { setMaxListeners } from 'node:events';
 import { MAX_SLEEP_MS, now } from './clock.js';
 import { TenureError } from './errors.js';

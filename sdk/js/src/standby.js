@@ -1,5 +1,5 @@
 // Keeps one idle connection to the replica that a holder would use next, so that a failover needs no TLS handshake.
-// docs/reference/sdk-connections.md has the rule, which all SDKs share. No call waits for a standby, and its failure
+// docs/contributing/sdk-rules.md has the rule, which all SDKs share. No call waits for a standby, and its failure
 // never counts against an endpoint.
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';

@@ -28,7 +28,7 @@ pub(crate) const BUILD_WITH: &str = "`tests/run tenure-sim`";
 /// A mistake, and the test that must find it.
 pub(crate) struct Bug {
     pub(crate) name: &'static str,
-    /// The guarantee of `docs/guarantees.md` that it breaks, or `-`.
+    /// The guarantee of `docs/reference/guarantees.md` that it breaks, or `-`.
     pub(crate) guarantee: &'static str,
     /// A short description. The comment at the place of the mistake says more.
     pub(crate) what: &'static str,

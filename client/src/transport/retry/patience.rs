@@ -1,4 +1,4 @@
-//! Decides how long an attempt waits for its first response. docs/sdks.md has the rule, which all SDKs share.
+//! Decides how long an attempt waits for its first response. See docs/contributing/sdk-rules.md.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Judges the probes and the health of a cluster by the promises of docs/guarantees.md. Nothing here calls anybody.
+//! Judges the probes and the health of a cluster by docs/reference/guarantees.md. Nothing here makes a request.
 
 use std::{ops::Range, time::Duration};
 

@@ -1,4 +1,4 @@
-"""Hedged requests, with which a late answer counts and a frozen replica costs no lease. docs/sdks.md has the rule.
+"""Hedged requests: a late response counts, and a frozen replica costs no lease. See docs/contributing/sdk-rules.md.
 
 Invariant: no attempt is given up for its silence while an answer helps, and each hedge opens at most one more.
 """

@@ -1,4 +1,4 @@
-"""Finds the home of a client: the first of the nearest replicas that answers. docs/sdks.md has the rule."""
+"""Finds the home of a client: the first of the nearest replicas that answers. See docs/contributing/sdk-rules.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The timing of attempts, and of a watch's contact. docs/sdks.md has the rules. Nothing here reads a clock."""
+"""The timing of attempts, and of a watch's contact. See docs/contributing/sdk-rules.md. Nothing here reads a clock."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """One idle connection to the replica that a holder would use next, so that a failover needs no TLS handshake.
 
-docs/reference/sdk-connections.md has the rule, which all SDKs share.
+docs/contributing/sdk-rules.md has the rule, which all SDKs share.
 
 Invariant: no call waits for a standby, and its failure never counts against an endpoint.
 """

@@ -1,6 +1,6 @@
 package dev.tenure;
 
-/** The time until which a watch counts as current. docs/sdks.md has the rule, which all SDKs share. */
+/** The time until which a watch counts as current. See docs/contributing/sdk-rules.md. */
 final class Contact {
     static final long AFTER_FAILURE = 5 * Clock.SECOND;
     private static final long AFTER_RESPONSE = 12 * Clock.SECOND;

@@ -10,7 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.locks.LockSupport;
 
-/** One search for the home of a client among the nearest replicas. docs/sdks.md has the rule, which all SDKs share. */
+/** One search for the home of a client among the nearest replicas. See docs/contributing/sdk-rules.md. */
 final class Home {
     private static final long UNUSABLE = Long.MAX_VALUE;
     /** The time to connect below which no replica is nearer, and by which times may differ among equals. */

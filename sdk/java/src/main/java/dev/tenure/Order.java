@@ -6,7 +6,7 @@ import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Predicate;
 
-/** The order in which a client tries the replicas. docs/sdks.md has the rule, which all SDKs share. */
+/** The order in which a client tries the replicas. See docs/contributing/sdk-rules.md. */
 final class Order {
     private static final long NEVER = Long.MAX_VALUE;
     private static final Comparator<Endpoint> BY_RANK = Comparator.comparingLong(endpoint -> endpoint.rank);

@@ -3,7 +3,7 @@ package dev.tenure;
 import java.util.List;
 import java.util.stream.LongStream;
 
-/** The timeouts of the attempts of one call. docs/sdks.md has the rules. Nothing here reads a clock. */
+/** The timeouts of the attempts of one call. See docs/contributing/sdk-rules.md. Nothing here reads a clock. */
 final class Pace {
     /** The number of failed attempts after which a shed stream has tried every replica. */
     private static final int MAX_MISSES = 8;

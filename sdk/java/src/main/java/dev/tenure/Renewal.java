@@ -10,7 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 
-/** A hedged request for a batch of holds, which the keeper drives. docs/sdks.md has the rule, which all SDKs share. */
+/** A hedged request for a batch of holds, which the keeper drives. See docs/contributing/sdk-rules.md. */
 final class Renewal {
     /** A series of attempts, of which each replaces one that has failed. */
     static final class Lane {

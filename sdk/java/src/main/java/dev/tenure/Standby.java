@@ -15,7 +15,7 @@ import java.util.regex.Pattern;
 
 /**
  * One idle connection to the replica that a holder would use next, so that a failover needs no TLS handshake.
- * docs/reference/sdk-connections.md has the rule, which all SDKs share. No call waits for a standby, and its failure
+ * docs/contributing/sdk-rules.md has the rule, which all SDKs share. No call waits for a standby, and its failure
  * never counts against an endpoint. It takes a thread only while it is being marked.
  */
 final class Standby {
