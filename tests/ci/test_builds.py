@@ -52,7 +52,7 @@ class Builds(unittest.TestCase):
     def test_the_guides_reuse_the_builds_of_the_readme(self):
         first = [*documented("README.md")[:2], "cargo build --bin tenure"]
         self.assertEqual(compiled_again(first[2], first[0]) & {"tokio", "tonic", "rustls"}, set())
-        for page in "README.md", "docs/tutorial.md", "docs/reference/building.md":
+        for page in "README.md", "docs/quick-start.md", "docs/tutorial.md", "docs/reference/building.md":
             self.assertTrue(documented(page), page)
             for command in documented(page):
                 self.assertEqual(compiled_again(command, *first), set(), command)

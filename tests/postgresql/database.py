@@ -30,8 +30,9 @@ def protect(*words: str) -> None:
 
 
 def start_import(program: str, **options: object) -> subprocess.Popen[str]:
-    """Starts the command of docs/fencing.md, with this program in the place of ./import."""
-    return start("import", "sh", "-c", "exec " + blocks("fencing.md", "sh")[1].replace("./import", program), **options)
+    """Starts the command of docs/fence-postgresql.md, with this program in the place of ./import."""
+    command = blocks("fence-postgresql.md", "sh")[1].replace("./import", program)
+    return start("import", "sh", "-c", "exec " + command, **options)
 
 
 def late_rows(take_overs: int, fenced: bool) -> tuple[int, int]:

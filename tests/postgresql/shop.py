@@ -81,7 +81,7 @@ def fence_sql(*words: str) -> str:
 
 
 def install(script: str = "", user: str = "shop") -> str:
-    """Runs the SQL of a fence as docs/fencing.md does, and returns its warnings."""
+    """Runs the SQL of a fence as docs/fence-postgresql.md does, and returns its warnings."""
     done = attempt("psql", "-q", "-U", user, "-v", "ON_ERROR_STOP=1", input=script or fence_sql())
     assert done.returncode == 0, done.stderr
     return done.stderr

@@ -1,4 +1,4 @@
-"""What a fence admits and whom it ends, in PostgreSQL, in one row and in a file (docs/fencing.md)."""
+"""What a fence admits and whom it ends, in PostgreSQL, in one row and in a file (the two fencing guides)."""
 
 import os
 import signal
@@ -27,7 +27,7 @@ def servers():
 def orders(servers):
     sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state LIKE 'idle%' AND datname = 'postgres'")
     sql("DROP SCHEMA IF EXISTS tenure CASCADE; DROP TABLE IF EXISTS orders; CREATE TABLE orders AS SELECT '' writer")
-    run("sh", "-ec", blocks("fencing.md", "sh")[0])
+    run("sh", "-ec", blocks("fence-postgresql.md", "sh")[0])
 
 
 def session(token="", **options):

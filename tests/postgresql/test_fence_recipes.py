@@ -1,4 +1,4 @@
-"""The recipes of docs/fencing.md and of 013f01d, at each level of isolation, directly and behind PgBouncer."""
+"""The recipes of docs/fence-postgresql.md and of 013f01d, at each level of isolation, directly and behind PgBouncer."""
 
 import os
 import re
@@ -97,7 +97,7 @@ def build_go(is_released: bool) -> Path:
     if is_released:
         source, name = released("go"), "_"
     else:
-        plain, with_warnings = 'database := must(sql.Open("postgres", ""))\n', blocks("fencing.md", "go")[1]
+        plain, with_warnings = 'database := must(sql.Open("postgres", ""))\n', blocks("fence-postgresql.md", "go")[1]
         source, name = (EXAMPLES / "fenced.go").read_text().replace(plain, with_warnings), "pq"
     (folder / "fenced.go").write_text(source.replace("import (", f'import (\n{name} "github.com/lib/pq"'))
     driver = ["-require=github.com/lib/pq@v1.0.0", "-replace=github.com/lib/pq=/usr/share/gocode/src/github.com/lib/pq"]
@@ -112,7 +112,8 @@ def command_of(recipe: str) -> list[str | Path]:
         return [build_go(recipe != "go")]
     if recipe.endswith("python"):
         return ["python", EXAMPLES / "fenced.py"] if recipe == "python" else ["python", "-c", released("python")]
-    text = released("sh") if recipe == "released sh" else blocks("fencing.md", "sh")[1 if recipe == "sh" else 2]
+    recipes = blocks("fence-postgresql.md", "sh")
+    text = released("sh") if recipe == "released sh" else recipes[1 if recipe == "sh" else 2]
     text = text.replace("./import", "psql -v ON_ERROR_STOP=1 -1 -f -").replace("import.sql", "-")
     return ["sh", "-c", f"exec {text}"]
 
@@ -146,9 +147,9 @@ def freeze_and_revoke(holder: subprocess.Popen[str], condition: str) -> None:
 
 def test_the_page_shows_lines_of_the_examples() -> None:
     example = (EXAMPLES / "fenced.py").read_text()
-    imports, recipe = blocks("fencing.md", "python")[0].split("\n\n")
+    imports, recipe = blocks("fence-postgresql.md", "python")[0].split("\n\n")
     assert recipe in example and set(imports.splitlines()) <= set(example.splitlines())
-    assert textwrap.indent(blocks("fencing.md", "go")[0], "\t") in (EXAMPLES / "fenced.go").read_text()
+    assert textwrap.indent(blocks("fence-postgresql.md", "go")[0], "\t") in (EXAMPLES / "fenced.go").read_text()
 
 
 @pytest.mark.parametrize("setup", WORKING, ids=str)
@@ -239,7 +240,7 @@ def test_the_page_lowers_a_fence_that_was_raised_with_all_sequences() -> None:
         execute("SELECT setval(schemaname || '.' || sequencename, last_value + 1e12::int8) FROM pg_sequences")
         assert run_holder(WORKING[0], NEXT_BATCH) != 0
         assert "CALL tenure.reset('default/import', TOKEN)" in log_of("holder")
-        run("sh", "-ec", blocks("fencing.md", "sh")[3])
+        run("sh", "-ec", blocks("fence-postgresql.md", "sh")[3])
         assert_refused(hold(former), "")
         assert run_holder(WORKING[0], NEXT_BATCH) == 0
         assert rows("TABLE orders ORDER BY 1") == [(1,), (2,)]

@@ -3,6 +3,7 @@
 import html
 import json
 import re
+import tomllib
 from functools import cache
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
@@ -72,6 +73,24 @@ def test_every_page_for_users_is_in_the_navigation_and_the_index() -> None:
     for page in pages - {DOCS / "README.md", *moved()}:
         name = page.relative_to(DOCS)
         assert f'"{name}"' in navigation and f"({name})" in TEXTS["docs/README.md"], name
+
+
+def test_the_core_comes_first_and_stays_small() -> None:
+    navigation = tomllib.loads((DOCS / "site/zensical.toml").read_text())["project"]["nav"]
+    assert [title for tab in navigation[:3] for title in tab] == ["Core", "Operations", "Optional recipes"]
+    core = [name for entry in navigation[0]["Core"] for name in entry.values()]
+    assert core[:2] == ["README.md", "quick-start.md"] and len(core) <= 12
+
+
+def test_pages_for_users_leave_no_explanation_to_a_decision_record() -> None:
+    pages = [name for name in TEXTS if re.fullmatch(r"docs/(operations/|reference/)?[^/]+", name)]
+    assert len(pages) > 50 and not [name for name in pages if "decisions/" in TEXTS[name]]
+
+
+@pytest.mark.parametrize("language", ["python", "go", "js", "java"])
+def test_the_page_of_the_sdks_shows_the_election_that_each_sdk_tests(language: str) -> None:
+    program = re.findall(rf"(?s)```{language}\n.*?```", TEXTS[f"sdk/{language}/README.md"])[0]
+    assert "scheduler" in program and program in TEXTS["docs/sdks.md"]
 
 
 def test_moved_pages_are_not_in_the_navigation_or_the_search_index() -> None:

@@ -1,9 +1,8 @@
 """Types the commands of a page into one bash, and compares what they print with what the page shows.
 
-follow.py PAGE KIND    in the root of a copy of the sources; KIND is `compose` or `dev`
+follow.py PAGE    in the root of a copy of the sources, for a page that uses Compose
 
-Commands stand after `$ ` in blocks of the language `console`. A block whose paragraph begins with one of the `LABELS`
-is for that kind of cluster only.
+Commands stand after `$ ` in blocks of the language `console`.
 """
 
 import difflib
@@ -18,7 +17,6 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-LABELS = {"compose": "**With Compose", "dev": "**With `tenured dev`"}
 # The limits in seconds for a command that builds, for any other, and for all of the others together.
 BUILD_TIMEOUT, TIMEOUT, TOTAL = 3000, 90, 300
 # A command that only shows a log is repeated until that has its lines, as a reader on a slow machine would do.
@@ -37,13 +35,11 @@ VARYING = [
 ]
 
 
-def steps(page, kind):
-    """Yields each command for this kind of cluster with its output."""
-    others = tuple(label for other, label in LABELS.items() if other != kind)
-    for paragraph, block in re.findall(r"(?m)^(.+)\n\n```console\n((?s:.*?))^```$", page):
-        if not paragraph.startswith(others):
-            # A command goes on in the next line after a backslash, a pipe or &&.
-            yield from re.findall(r"(?m)^\$ ((?:.*[\\|]\n|.*&&\n)*.*)\n((?:(?!\$ ).*\n)*)", block)
+def steps(page):
+    """Yields each command with its output."""
+    for block in re.findall(r"(?ms)^```console\n(.*?)^```$", page):
+        # A command goes on in the next line after a backslash, a pipe or &&.
+        yield from re.findall(r"(?m)^\$ ((?:.*[\\|]\n|.*&&\n)*.*)\n((?:(?!\$ ).*\n)*)", block)
 
 
 def comparable(output, names):
@@ -98,12 +94,11 @@ def builds(command):
     return command.startswith(("cargo build", "docker compose build", "docker compose up"))
 
 
-def follow(page, kind, shell):
+def follow(page, shell):
     shown_names, printed_names, count, seconds = {}, {}, 0, 0
-    for command, shown in steps(page.read_text(), kind):
+    for command, shown in steps(page.read_text()):
         # The containers publish other ports, because another cluster may run on this machine.
-        if kind == "compose":
-            command = command.replace("127.0.0.1:74", f"127.0.0.1:{os.environ['PORT_PREFIX']}")
+        command = command.replace("127.0.0.1:74", f"127.0.0.1:{os.environ['PORT_PREFIX']}")
         began = time.monotonic()
         check(shell, command, shown, shown_names, printed_names)
         count += 1
@@ -112,7 +107,7 @@ def follow(page, kind, shell):
         tokens = [int(name) for name in names if name.isdigit()]
         assert tokens and tokens == sorted(tokens), f"the tokens do not grow: {tokens}"
     assert seconds < TOTAL, f"the commands take {seconds:.0f} s"
-    print(f"{page}, {kind}: {count} commands print what the page shows, in {seconds:.0f} s after the builds")
+    print(f"{page}: {count} commands print what the page shows, in {seconds:.0f} s after the builds")
 
 
 if __name__ == "__main__":
@@ -120,6 +115,6 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder:
         shell = Shell(folder)
         try:
-            follow(Path(sys.argv[1]), sys.argv[2], shell)
+            follow(Path(sys.argv[1]), shell)
         finally:
             shell.close()

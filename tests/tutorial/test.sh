@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows docs/tutorial.md on both kinds of cluster, and the README on that of Compose, each in a copy of the sources.
+# Follows the quick start, the tutorial and the Compose commands of the README, in a copy of the sources.
 # It needs Docker with Compose, grpcurl and jq; `.ci/run tutorial` installs what is missing beside Docker.
 #
 #     [TENURE_BIN_DIR=target/debug] test.sh    `cargo build` only links to the programs that are built already
@@ -15,25 +15,22 @@ git ls-files -z --cached --others --exclude-standard | tar --null --files-from -
 if [ "${1:-}" != --build ]; then
     cat >"$scratch/bin/cargo" <<'CARGO'
 #!/bin/sh
+built=$(dirname "$0")/built
+mkdir -p target/debug/examples
 case "$*" in
-"build --quiet --bin tenured") mkdir -p target/debug && ln -sf "$TENURE_BIN_DIR/tenured" target/debug ;;
-"build --quiet --example scheduler")
-    mkdir -p target/debug/examples && ln -sf "$TENURE_BIN_DIR/examples/scheduler" target/debug/examples ;;
+"build --quiet --bin tenured --bin tenure") ln -sf "$built/tenured" "$built/tenure" target/debug ;;
+"build --quiet --example scheduler") ln -sf "$built/examples/scheduler" target/debug/examples ;;
 *) echo "tests/tutorial/test.sh does not know: cargo $*" && exit 1 ;;
 esac
 CARGO
     chmod +x "$scratch/bin/cargo"
+    ln -s "$TENURE_BIN_DIR" "$scratch/bin/built"
     PATH=$scratch/bin:$PATH
 fi
 
 cd "$scratch/sources"
-follow=(python3 -B tests/tutorial/follow.py)
-"${follow[@]}" README.md compose
+tests/tutorial/quick-start.sh docs/quick-start.md
+python3 -B tests/tutorial/follow.py README.md
 must "the cluster of the README cannot be removed" docker compose down --volumes
-"${follow[@]}" docs/tutorial.md compose
-
-# In a network of its own, `tenured dev` has its usual ports whatever else runs here.
-apart=(unshare --net --map-root-user)
-"${apart[@]}" true || skip namespaces "the tutorial with tenured dev needs the right to make namespaces"
-"${apart[@]}" sh -c 'ip link set lo up && exec "$@"' apart "${follow[@]}" docs/tutorial.md dev
+python3 -B tests/tutorial/follow.py docs/tutorial.md
 echo "3 passed, 0 failed"

@@ -1,4 +1,4 @@
-// Runs the statements of its input in one fenced transaction (docs/fencing.md).
+// Runs the statements of its input in one fenced transaction (docs/fence-postgresql.md).
 // Build it with a file that imports a driver. The page shows how to get the warnings of github.com/lib/pq.
 package main
 

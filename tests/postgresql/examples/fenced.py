@@ -1,4 +1,4 @@
-"""Runs the statements of its input in one fenced transaction (docs/fencing.md)."""
+"""Runs the statements of its input in one fenced transaction (docs/fence-postgresql.md)."""
 
 import logging
 import sys
