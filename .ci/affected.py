@@ -23,7 +23,7 @@ FIXTURE_USERS = f"{OWN_SDK_TESTS} {SDK_USERS} web postgresql patroni kubernetes 
 # These steps compile or run `tenure` and `tenured`.
 PROGRAMS = (
     f"{PROCESS_TESTS} {FIXTURE_USERS} packages macos tutorial old-cli runbook install fuzz readme release crates image"
-    " example compose-upgrade"
+    " example compose-upgrade downloads"
 )
 
 # The first rule that matches a path names its steps. A `*` also matches slashes. A path without a rule selects all.
@@ -34,6 +34,7 @@ RULES = {
     "docs/cli.md": "site test",
     "docs/contributing/abuse.md": "site abuse",
     "docs/contributing/chaos.md": "site chaos",
+    "packaging/quick-start-intro.md": "downloads",
     "*.md": "site",
     "docs/openapi.json": "site test web",
     "docs/*.yaml": "site test kube",
@@ -73,8 +74,8 @@ RULES = {
     "packaging/patroni/*": "postgresql patroni",
     "packaging/kubernetes/*": "chart",
     "packaging/helm/*": "install site released chart",
-    "packaging/deb/* packaging/systemd/*": "install runbook",
-    "cluster-configs/*": "test compose compose-upgrade tutorial site released",
+    "packaging/deb/* packaging/systemd/*": "install runbook downloads",
+    "cluster-configs/*": "test compose compose-upgrade tutorial site released downloads",
     "Dockerfile .dockerignore docker-compose.yml": "compose compose-upgrade tutorial install image",
     "tests/checker/* tests/users/*": f"{PROCESS_TESTS} {SIMULATION} fuzz",
     "tests/process/tests/cli/*": "test tools timed upgrades",
@@ -92,7 +93,8 @@ RULES = {
     "tests/data/*": "stored-data postgresql",
     "tests/released/*": "released old-tests old-cli old-runners chart",
     "tests/docker/*": "compose compose-upgrade tutorial runbook install image",
-    "tests/tutorial/*": "tutorial guides",
+    "tests/tutorial/*": "tutorial guides downloads",
+    "tests/downloads.sh .ci/release": "downloads",
     "tests/web/requirements.txt tests/web/test.sh": "web site guides stubs election-faults compose",
     "tests/web/*": "web site guides",
     "tests/postgresql/*": "postgresql patroni",
@@ -101,7 +103,7 @@ RULES = {
     "tests/first_command.py": "readme release",
     "tests/install-crates.sh": "crates",
     "tests/measure_code.py rustfmt.toml": "format",
-    "tests/ci/* .ci/affected.py .ci/cache.py": "ci-test",
+    "tests/ci/* .ci/affected.py .ci/cache.py .ci/release-notes": "ci-test",
     ".ci/lint* .ci/biome-rules.json .ci/checkstyle.xml .ci/mypy.ini .ci/node.d.ts": "lint-test",
     ".github/*": "workflows",
     "clippy.toml": "clippy",
@@ -111,12 +113,13 @@ RULES = {
 # These steps run the examples of a page. They are selected only if `examples` finds a change.
 EXAMPLES = {
     "README.md": "tutorial readme release ci-test",
+    "docs/quick-start.md": "tutorial downloads ci-test",
     "docs/tutorial.md": "tutorial ci-test",
     "docs/reference/building.md": "ci-test",
     "docs/cron.md docs/shards.md": "test tools",
     "docs/http.md docs/sharing.md": "web",
     "docs/operations/proxies.md": "web guides election-faults",
-    "docs/fencing.md docs/address.md tests/postgresql/*": "postgresql",
+    "docs/fencing.md docs/fence-postgresql.md docs/address.md tests/postgresql/*": "postgresql",
     "docs/postgresql.md": "postgresql patroni",
     "docs/kubernetes-cluster.md": "test kubernetes",
     "docs/guard.md": "test install",
@@ -141,7 +144,7 @@ def first_match(rules: dict[str, str], path: str, default: str) -> set[str]:
 
 def examples(page: str) -> list[str]:
     """Returns the code blocks of a page, and the headings and bold labels by which tests choose among them."""
-    return re.findall(r"(?m)^ *```(?s:.*?)^ *```|^#.*|^\*\*With .*?\*\*", page)
+    return re.findall(r"(?m)^ *```(?s:.*?)^ *```|^#.*|\*\*(?:terminal \d|every terminal)\*\*", page)
 
 
 def steps_for(path: str, examples_changed: bool) -> set[str]:

@@ -33,7 +33,7 @@ site        | side    | venv chromium git javac ip       | the manual as a site:
 guides      | side    | venv git jq ip nginx             | the programs of the manual, and the commands of the gRPC guide
 old-tests   | side    | venv git javac ip                | the SDK tests and examples of each release pass with this build
 released    | side    | venv javac node ip               | everything that a release offers to programs is still there
-tutorial    | side    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
+tutorial    | side    | python3 strip git ip jq ps       | the commands of the quick start, the tutorial and the README
 compose     | side    | venv chromium strip git curl javac node | the composed cluster, in Docker, with every kind of client
 sdk-java    | side    | python3 javac ip                 | the SDK for Java
 sdk-go      | side    | venv ip                          | the SDK for Go
@@ -75,6 +75,7 @@ timed       | alone   | venv ip nft javac node           | the process tests who
 readme      | last    | python3 ip                       | the first command of the README, built as users build it
 release     | last    | python3 ip                       | the same command with --release
 crates      | last    | ip                               | the packaged crates install without our lock file, and grant a lease
+downloads   | last    | python3 ip ps dpkg-architecture  | .ci/release builds the files of a release, and they run the quick start
 image       | last    |                                  | the Dockerfile compiles, its programs work, and Compose builds with the containerd image store"
 
 # The steps of a run without arguments. The others are the long steps. docs/decisions/test-steps.md says why.
@@ -97,7 +98,7 @@ install_programs() {
     local -A packages=(
         [cc]="gcc libc6-dev" [chromium]="chromium fonts-dejavu-core" [ip]=iproute2 [javac]=default-jdk-headless
         [mkfs.ext4]=e2fsprogs [nft]=nftables [nginx]=nginx-light [node]=nodejs [promtool]=prometheus [ps]=procps
-        [strip]=binutils
+        [strip]=binutils [dpkg-architecture]=dpkg-dev
     )
     for program; do
         if [ "$program" = venv ]; then
@@ -375,6 +376,11 @@ step_tutorial() {
     timeout 1500 tests/tutorial/test.sh
 }
 
+step_downloads() {
+    need_grpcurl
+    timeout 5000 .ci/release
+    timeout 900 tests/downloads.sh
+}
 
 step_image() {
     timeout 5000 bash tests/docker/image-test.sh

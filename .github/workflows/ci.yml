@@ -34,6 +34,7 @@ jobs:
         include:
           - steps: test docs readme
           - steps: release crates
+          - steps: downloads
           - steps: format protos packages licences lint lint-test ci-test workflows oldest-rust macos clippy rustdoc
           - steps: released old-tests stored-data operations upgrades timed
           - steps: old-cli old-runners
