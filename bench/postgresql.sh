@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures the figures of PostgreSQL, the address and the fence in docs/performance.md. It needs root.
+# Measures PostgreSQL failover, address moves and fencing, as docs/contributing/benchmarks.md describes. It needs root.
 #
 #     [TENURE_BIN_DIR=target/debug] [ETCD=PROGRAM] bench/postgresql.sh failover|faults|address|moves|fence [COUNT]
 set -euo pipefail
