@@ -54,12 +54,13 @@ def page(browser: Browser, site: str, request: pytest.FixtureRequest) -> Iterato
 
 def test_navigation_leads_through_all_parts(page: Page) -> None:
     for part, title in [
-        ("Start", "Tutorial"),
-        ("Guides", "gRPC"),
-        ("Guides", "Leader election"),
-        ("Operate", "Troubleshooting"),
+        ("Core", "Quick start"),
+        ("Core", "Leader election"),
+        ("Operations", "Security"),
+        ("Optional recipes", "Shards"),
         ("Reference", "Configuration"),
-        ("Concepts", "How Tenure works"),
+        ("Contribute", "Architecture"),
+        ("Core", "How Tenure works"),
     ]:
         page.locator(".md-tabs").get_by_role("link", name=part).click()
         page.locator(".md-sidebar--primary").get_by_role("link", name=title, exact=True).click()
@@ -104,7 +105,7 @@ def test_search_ranks_the_page_for_a_common_term_in_the_top_three(page: Page, si
 @pytest.mark.parametrize(
     ("old", "new"),
     [
-        ("start.html", "cli.html"),
+        ("start.html", "quick-start.html"),
         ("operations/backup.html", "operations/disaster-recovery.html"),
         ("operations/restore.html", "operations/disaster-recovery.html"),
         ("operations/lost-majority.html", "operations/disaster-recovery.html"),
@@ -116,8 +117,9 @@ def test_a_moved_page_redirects(page: Page, site: str, old: str, new: str) -> No
     expect(page.locator("h1")).to_be_visible()
 
 
-def test_a_guide_shows_its_program_in_each_language(page: Page) -> None:
-    page.goto("leader-election.html")
+@pytest.mark.parametrize("name", ["heartbeats", "locks-and-cron"])
+def test_a_guide_shows_its_program_in_each_language(page: Page, name: str) -> None:
+    page.goto(f"{name}.html")
     for language, code in [("Go", "func main"), ("Rust", "fn main"), ("Python", "import tenure")]:
         page.locator(".tabbed-labels label", has_text=language).click()
         expect(page.locator(".tabbed-block:visible")).to_contain_text(code)
