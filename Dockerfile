@@ -1,6 +1,6 @@
 # Builds an image with tenured and tenure on a small Debian. Both base images are arguments, so that a machine without access to a registry can build with its
 # own (tests/docker/compose.sh does so). The build needs no protoc, because the gRPC code is committed.
-ARG RUST_IMAGE=rust:1.95-bookworm
+ARG RUST_IMAGE=rust:1.100-bookworm
 ARG RUNTIME_IMAGE=debian:bookworm-slim
 
 FROM ${RUST_IMAGE} AS build

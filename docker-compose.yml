@@ -24,7 +24,7 @@ x-build: &build
   context: .
   args:
     PROFILE: ${TENURE_PROFILE:-release}
-    RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+    RUST_IMAGE: ${RUST_IMAGE:-rust:1.100-bookworm}
     RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
 
 x-replica: &replica
@@ -136,7 +136,7 @@ services:
       context: .
       dockerfile: examples/service/Dockerfile
       args:
-        RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+        RUST_IMAGE: ${RUST_IMAGE:-rust:1.100-bookworm}
         RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
     deploy:
       replicas: 2

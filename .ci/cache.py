@@ -9,22 +9,19 @@ are never cached: cargo compares their sources only by time, and could take anot
 
 import fcntl
 import os
-import re
 import shutil
 import sys
 from pathlib import Path
 
 # Old versions pile up as clones restore and save in turn. Past this size, the cache starts again empty.
 MAX_BYTES = 6 * 2**30
-# Cargo puts the hash of a compilation unit into the names of all its files.
-UNIT_HASH = re.compile(r"-([0-9a-f]{16})(?:\.|$)")
 
 
 def dependencies(profile: Path) -> set[Path]:
-    """Returns the files and folders of all crates but ours, relative to the folder of a profile."""
-    units = {unit.name[-16:] for unit in profile.glob(".fingerprint/*") if not unit.name.startswith("tenure-")}
-    paths = (path for folder in (".fingerprint", "build", "deps") for path in profile.glob(f"{folder}/*"))
-    return {path.relative_to(profile) for path in paths if units.intersection(UNIT_HASH.findall(path.name))}
+    """Returns the folders build/PACKAGE/HASH of all crates but ours, relative to the folder of a profile."""
+    # The pattern leaves out what older versions of cargo have put into this folder.
+    units = profile.glob("build/*/" + "[0-9a-f]" * 16)
+    return {unit.relative_to(profile) for unit in units if not unit.parent.name.startswith("tenure-")}
 
 
 def copy(source: Path, destination: Path) -> None:
@@ -34,11 +31,7 @@ def copy(source: Path, destination: Path) -> None:
     try:
         partial.mkdir(parents=True)
         for path in dependencies(source):
-            (partial / path.parent).mkdir(exist_ok=True)
-            if (source / path).is_dir():
-                shutil.copytree(source / path, partial / path, symlinks=True)
-            else:
-                shutil.copy2(source / path, partial / path)
+            shutil.copytree(source / path, partial / path, symlinks=True)
         partial.rename(destination)
     finally:
         shutil.rmtree(partial, ignore_errors=True)
@@ -62,7 +55,7 @@ def restore(cached: Path, profile: Path) -> None:
 def save(cached: Path, profile: Path) -> None:
     if dependencies(profile) <= dependencies(cached):
         return
-    with (profile / ".cargo-lock").open("a") as build_lock:
+    with (profile / ".cargo-build-lock").open("a") as build_lock:
         # This fails while a build is writing the files.
         fcntl.flock(build_lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         discard(cached)

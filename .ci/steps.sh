@@ -24,7 +24,6 @@ advisories  | source  | git                              | no dependency has a k
 workflows   | source  |                                  | the hosted workflows are valid, and run every step
 lint-test   | source  | venv git                         | each linter and type checker finds a mistake on purpose
 packages    | source  |                                  | the crates can be packaged
-oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
 macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
 stubs       | source  | venv javac g++                   | stubs for Java, C++ and Python compile, as the gRPC guide generates them
 sdk-python  | side    | venv ip                          | the SDK for Python
@@ -227,22 +226,8 @@ step_ci_test() { timeout 900 python3 -B -m unittest discover --start-directory t
 step_lint() { .ci/lint; }
 step_lint_test() { .ci/lint-test; }
 
-# Another compiler compiles everything anew, so this checks only the crates that other programs depend on.
-step_oldest_rust() {
-    local oldest
-    oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' client/Cargo.toml)
-    if rustup toolchain install "$oldest" --profile minimal >/dev/null 2>&1; then
-        export RUSTUP_TOOLCHAIN=$oldest
-    else
-        from_conda_forge "rust=$oldest"
-    fi
-    rustc --version | grep -F "rustc $oldest"
-    CARGO_PROFILE_DEV_OPT_LEVEL=0 cargo check --quiet --locked --target-dir "$target/oldest" \
-        -p tenure-lease -p tenure-client --features tenure-client/raw
-}
-
 # Rust comes from conda-forge, which has its library for macOS, and zig compiles the parts in C. Nothing is linked,
-# because that needs the frameworks of Apple.
+# because that needs the frameworks of Apple. conda-forge is behind rust-toolchain.toml: raise its version when you can.
 step_macos() {
     local tools=$target/tools-zig
     from_conda_forge rust=1.96 rust-std-aarch64-apple-darwin=1.96
@@ -251,7 +236,7 @@ step_macos() {
     ZIG=$(echo "$tools"/lib/python*/site-packages/ziglang/zig) ZIG_GLOBAL_CACHE_DIR=$tools/cache \
         CC_aarch64_apple_darwin=$PWD/.ci/cc-for-macos AR_aarch64_apple_darwin="$PWD/.ci/cc-for-macos ar" \
         RUSTFLAGS="-D warnings" CARGO_PROFILE_DEV_OPT_LEVEL=0 \
-        cargo check --quiet --locked --target aarch64-apple-darwin --target-dir "$target/macos" \
+        cargo check --quiet --locked --ignore-rust-version --target aarch64-apple-darwin --target-dir "$target/macos" \
         -p tenure-server -p tenure-cli -p tenure-client
 }
 

@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests mount disks, make network namespaces, and need somebody who reaps orphans.
       options: --privileged --init
     env:
@@ -35,7 +35,7 @@ jobs:
           - steps: test docs readme
           - steps: release crates
           - steps: downloads
-          - steps: format protos packages licences lint lint-test ci-test workflows oldest-rust macos clippy rustdoc
+          - steps: format protos packages licences lint lint-test ci-test workflows macos clippy rustdoc
           - steps: released old-tests stored-data operations upgrades timed
           - steps: old-cli old-runners
           - steps: sdk-python sdk-go sdk-js sdk-java sdks elections example web site guides fuzz

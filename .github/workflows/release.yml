@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 90
     container:
       # The programs need the C library of this system or a newer one.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The quick start runs in namespaces of its own.
       options: --privileged --init
     env:

@@ -46,7 +46,6 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 const ADD_MEMBER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Runs the program with the arguments of this process, and returns its exit code.
-#[must_use]
 pub fn main() -> ExitCode {
     // `tenure exec` starts this program again in its child process. Users never type this word.
     #[cfg(target_os = "linux")]

@@ -212,7 +212,9 @@ impl App {
                 _ = terminate.recv() => return Ok(()),
                 lease = self.client.lease(name).holder(holder).duration(self.duration).acquire() => lease?,
             };
-            while let Some(time) = Some(now()).filter(|_| lease.is_held()) {
+            while let time = now()
+                && lease.is_held()
+            {
                 println!("working {} {}", time.as_micros(), lease.token());
                 tokio::select! {
                     _ = terminate.recv() => return lease.release().await,

@@ -168,6 +168,9 @@ fn explained(kind: &MessageDescriptor, body: &str, error: &serde_json::Error) ->
     if description.contains("duration") {
         description.push_str("; a duration is a string with a unit, for example \"15s\"");
     }
+    if description.contains("to fit in target type") {
+        description.push_str("; the number is out of range for this field");
+    }
     if error.is_syntax() {
         description.push_str(&look_alike::in_line(body, error.line()));
     }

@@ -20,7 +20,7 @@ class Cache(unittest.TestCase):
         for name in "first", "second":
             (self.folder / name / "src").mkdir(parents=True)
             (self.folder / name / "Cargo.toml").write_text(MANIFEST)
-            (self.folder / name / "src/main.rs").write_text(f'fn main() {{ print!("{name}"); }}')
+            (self.folder / name / "src/main.rs").write_text(f'use anyhow as _; fn main() {{ print!("{name}"); }}')
 
     def build(self, name, cache):
         """Builds a clone as .ci/run does, and returns the names of what had to be compiled."""

@@ -46,7 +46,6 @@ pub fn to_stderr(text: Arguments<'_>) {
 
 /// Returns the exit code of a program whose work has ended with `code`. If output was lost, as on a full disk, this says
 /// so and turns a success into a failure.
-#[must_use]
 pub fn exit_code(program: &str, code: ExitCode) -> ExitCode {
     let Some(error) = FAILURE.get() else { return code };
     errln!("{program}: the command has run, but its output could not be written: {error}");

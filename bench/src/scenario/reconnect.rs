@@ -109,7 +109,8 @@ impl Reconnect {
 
         let at_servers = held_tokens(cluster).await?;
         let tokens = generators.ask(Query::Tokens).await?;
-        let held = Vec::from_iter(tokens.chunks_exact(2).map(|pair| (pair[1] == 1, at_servers.contains(&pair[0]))));
+        let pairs = tokens.as_chunks().0;
+        let held = Vec::from_iter(pairs.iter().map(|[token, is_held]| (*is_held == 1, at_servers.contains(token))));
         let lost = |is_held: fn(&(bool, bool)) -> bool| held.iter().filter(|held| !is_held(held)).count() as f64;
         let mut latency = histogram()?;
         renewals.into_iter().try_for_each(|nanos| latency.record(nanos))?;

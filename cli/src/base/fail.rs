@@ -80,7 +80,7 @@ impl Failed {
 
     /// Prints the message, and replaces the exit code.
     pub(crate) fn with_code(self, code: u8) -> Self {
-        self.report();
+        self.print();
         Self::Reported(code)
     }
 
@@ -122,13 +122,17 @@ impl Failed {
 
     /// Prints the message to stderr and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
-        let code = self.code();
+        self.print();
+        ExitCode::from(self.code())
+    }
+
+    /// Prints the message to stderr.
+    pub(crate) fn print(&self) {
         let (text, hints) = self.lines();
-        if code != 0 && !text.is_empty() {
+        if self.code() != 0 && !text.is_empty() {
             // `eprintln!` would panic if stderr is closed or full, and scripts need the exit code.
             note_with(&format!("error: {text}"), &hints);
         }
-        ExitCode::from(code)
     }
 }
 
@@ -186,7 +190,7 @@ impl Tally {
         match result {
             Err(output @ Failed::Output(_)) => Err(output),
             Err(failed) => {
-                failed.report();
+                failed.print();
                 self.0.get_or_insert(failed.code());
                 Ok(())
             }

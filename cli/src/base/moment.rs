@@ -25,7 +25,7 @@ fn parse_at(text: &str, now: Timestamp, local: TimeZone) -> Option<Timestamp> {
     };
     if let Some(time) = time_of_day(text) {
         // It means the last time that the clock showed this.
-        let today = now.to_zoned(zone.clone()).date();
+        let today = now.to_zoned_datetime(zone.clone()).date();
         let on = |date: civil::Date| zone.to_timestamp(date.to_datetime(time)).ok();
         return on(today).filter(|time| *time <= now).or_else(|| on(today.checked_sub(1.day()).ok()?));
     }

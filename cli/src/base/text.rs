@@ -1,8 +1,8 @@
 //! Parses and formats the durations, times, tokens and labels that users type and read.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use jiff::{SpanRound, Timestamp, Unit};
+use jiff::{Timestamp, Unit};
 pub(crate) use tenure_text::escape::shown;
 
 /// Parses a duration, and rounds it to the whole milliseconds that the cluster keeps.
@@ -82,9 +82,14 @@ pub(crate) fn timestamp(wire: Option<&prost_types::Timestamp>) -> Option<Timesta
     wire.and_then(|t| Timestamp::new(t.seconds, t.nanos).ok())
 }
 
+/// Converts a time for the SDK.
+pub(crate) fn system_time(time: Timestamp) -> SystemTime {
+    time.try_into().expect("the system time of Linux and macOS covers the years -9999 to 9999")
+}
+
 /// Converts a time for a request.
 pub(crate) fn wire_time(time: Timestamp) -> prost_types::Timestamp {
-    std::time::SystemTime::from(time).into()
+    system_time(time).into()
 }
 
 /// Formats a time as RFC 3339 with whole seconds.
@@ -116,10 +121,8 @@ pub(crate) fn json_duration(duration: Duration) -> String {
 
 /// Formats the time between two times, for the HELD-FOR column.
 pub(crate) fn between(from: Timestamp, to: Timestamp) -> String {
-    let rounded = (to - from).round(SpanRound::new().largest(Unit::Second).smallest(Unit::Millisecond));
-    let ms = rounded.ok().and_then(|span| span.total(Unit::Millisecond).ok()).unwrap_or(0.0);
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "clamped to what fits")]
-    short(Duration::from_millis(ms.clamp(0.0, 1e15) as u64))
+    let rounded = (to - from).round(Unit::Millisecond).unwrap_or_default();
+    short(rounded.try_into().unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ pub(crate) fn shim(mut words: impl Iterator<Item = OsString>) -> ExitCode {
     // This setting survives exec, except for set-user-id programs.
     let bound = set_parent_process_death_signal(Some(Signal::KILL));
     if let Err(error) = bound {
-        Failed::Refused(format!("not run: cannot ensure that the command exits with tenure exec: {error}")).report();
+        Failed::Refused(format!("not run: cannot ensure that the command exits with tenure exec: {error}")).print();
     }
     if bound.is_err() || parent.is_none() || getppid() != parent {
         return ExitCode::from(exec_code::NOT_RUN);
@@ -60,7 +60,7 @@ pub(crate) fn shim(mut words: impl Iterator<Item = OsString>) -> ExitCode {
         let _ = OpenOptions::new().write(true).open(pipe).and_then(|mut pipe| write!(pipe, "{error}"));
     }
     let code = if error.kind() == io::ErrorKind::NotFound { exec_code::NOT_FOUND } else { exec_code::NOT_EXECUTABLE };
-    Failed::Refused(format!("{}: {error}", program.display())).report();
+    Failed::Refused(format!("{}: {error}", program.display())).print();
     ExitCode::from(code)
 }
 

@@ -11,7 +11,10 @@ use std::{
     time::Duration,
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{
+    RngExt, SeedableRng,
+    rngs::{StdRng, SysRng},
+};
 
 /// The generator of a client and all its clones.
 #[derive(Debug)]
@@ -32,7 +35,8 @@ impl Random {
 
     /// Makes a generator with a seed from the operating system.
     pub(crate) fn from_os() -> Self {
-        Self::of(StdRng::from_os_rng(), std::process::id())
+        let rng = StdRng::try_from_rng(&mut SysRng).expect("the operating system returns random numbers");
+        Self::of(rng, std::process::id())
     }
 
     const fn of(rng: StdRng, process: u32) -> Self {
@@ -68,9 +72,9 @@ impl Random {
 
     /// Makes the next numbered request id of this client. A namespace may end any number of holds that have such ids.
     pub(crate) fn request_id(&self) -> String {
-        let client = *self.client.get_or_init(|| self.with(Rng::random));
+        let client = *self.client.get_or_init(|| self.with(RngExt::random));
         let number = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
-        tenure_proto::numbered_request_id(client, number, self.with(Rng::random))
+        tenure_proto::numbered_request_id(client, number, self.with(RngExt::random))
     }
 
     /// Makes the end of a holder name: the process id, and the last twelve digits of a UUID.
@@ -80,7 +84,7 @@ impl Random {
 
     /// Makes a random UUID (version 4).
     pub(crate) fn uuid(&self) -> String {
-        let mut bytes: [u8; 16] = self.with(Rng::random);
+        let mut bytes: [u8; 16] = self.with(RngExt::random);
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
         let mut text = String::with_capacity(36);

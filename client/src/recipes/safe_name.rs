@@ -25,7 +25,8 @@ pub fn safe_name(input: impl AsRef<[u8]>) -> String {
     let escape = |byte: &u8| if is_plain(byte) { char::from(*byte).to_string() } else { format!("-{byte:02x}") };
     let escaped: String = bytes.iter().take(MAX_NAME_BYTES).map(escape).collect();
     if bytes.is_empty() || PREFIX.len() + escaped.len() > MAX_NAME_BYTES {
-        return format!("{PREFIX}sha256.{:x}", Sha256::digest(bytes));
+        let digest: String = Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect();
+        return format!("{PREFIX}sha256.{digest}");
     }
     format!("{PREFIX}{escaped}")
 }

@@ -95,7 +95,7 @@ impl Permit {
     fn take() -> Option<Self> {
         let cap = process_cap(getrlimit(Resource::Nofile).current);
         let add = |count| (count < cap).then_some(count + 1);
-        IN_PROCESS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok().map(|_| Self)
+        IN_PROCESS.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok().map(|_| Self)
     }
 }
 

@@ -117,7 +117,8 @@ impl Answer {
         *response.status_mut() = self.code;
         for warning in self.warnings {
             let text = warning.replace('\\', r"\\").replace('"', r#"\""#);
-            if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{text}\"")) {
+            // A warning quotes the client's field names, and `from_str` accepts only ASCII.
+            if let Ok(value) = HeaderValue::from_bytes(format!("299 - \"{text}\"").as_bytes()) {
                 response.headers_mut().append(WARNING, value);
             }
         }

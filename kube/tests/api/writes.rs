@@ -220,6 +220,12 @@ async fn unknown_fields_are_dropped_with_a_warning_or_refused() {
 }
 
 #[tokio::test]
+async fn warning_names_a_field_that_is_not_ascii() {
+    let warned = Client::new().send("POST leases", r#"{"metadata":{"name":"job"},"spec":{"durée":1}}"#).await;
+    assert_eq!(warned.header("warning"), r#"299 - "unknown field \"spec.durée\"""#);
+}
+
+#[tokio::test]
 async fn put_replaces_what_its_client_has_read() {
     let client = Client::new();
     let created = client.expect(201, "POST leases", JOB).await;

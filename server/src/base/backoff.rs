@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::{Rng, RngExt as _};
 
 /// The delay after a failure that another replica, or a change of the raft leader, can end within moments.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(20);

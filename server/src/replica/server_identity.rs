@@ -15,7 +15,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use sha2::{Digest as _, Sha256};
 use tenure_proto::peer::v1::{
     Acquire, Command, Key, Outcome, Release, Renew, command::Kind as CommandKind, outcome::Kind as OutcomeKind,

@@ -3,7 +3,7 @@
 use std::{sync::Arc, thread};
 
 use anyhow::Context as _;
-use rand::TryRngCore as _;
+use rand::TryRng as _;
 use tokio::{
     net::TcpListener,
     runtime::Handle,
@@ -101,7 +101,7 @@ fn kernel_host_name() -> String {
 /// Returns a random seed from the operating system. This is the only source of randomness in the process; all other
 /// random numbers derive from it.
 fn seed() -> anyhow::Result<u64> {
-    rand::rngs::OsRng.try_next_u64().context("the operating system returned no random numbers")
+    rand::rngs::SysRng.try_next_u64().context("the operating system returned no random numbers")
 }
 
 /// The listening sockets of a replica. They are bound, and not yet part of a runtime.

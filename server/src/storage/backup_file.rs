@@ -66,10 +66,11 @@ fn open(disk: &dyn Disk, path: &Path) -> anyhow::Result<(BackupHead, impl Read +
     let length = disk.size(path)?.saturating_sub(DIGEST_BYTES);
     let mut content = BufReader::new(disk.open(path)?.take(length));
     ensure!(next(&mut content, 8)? == MAGIC, "it is not a Tenure backup, or its header is damaged");
-    let (mut file, mut digest) = (disk.open(path)?, Sha256::new());
-    io::copy(&mut file.by_ref().take(length), &mut digest)?;
+    let mut file = disk.open(path)?;
+    let mut digesting = Digesting(&mut io::sink(), Sha256::new());
+    io::copy(&mut file.by_ref().take(length), &mut digesting)?;
     ensure!(
-        next(&mut file, DIGEST_BYTES)? == digest.finalize()[..],
+        next(&mut file, DIGEST_BYTES)? == digesting.1.finalize()[..],
         "it is damaged or incomplete (its checksum is wrong): use another copy, or an earlier backup"
     );
     let mut number = || anyhow::Ok(u32::from_le_bytes(next(&mut content, 4)?[..].try_into()?));

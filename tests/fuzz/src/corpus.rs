@@ -30,8 +30,9 @@ pub fn committed(target: &Target) -> PathBuf {
 #[must_use]
 pub fn scratch(target: &Target) -> PathBuf {
     let exe = std::env::current_exe().unwrap_or_default();
-    // Test binaries are in deps/, below the folder of their build profile.
-    let profile = exe.ancestors().skip(1).find(|folder| !folder.ends_with("deps"));
+    // Test binaries are in build/PACKAGE/HASH/out, below the folder of their build profile.
+    let is_test = exe.parent().is_some_and(|folder| folder.ends_with("out"));
+    let profile = exe.ancestors().nth(if is_test { 5 } else { 1 });
     profile.and_then(Path::parent).unwrap_or(Path::new("target")).join("fuzz-corpus").join(target.name)
 }
 

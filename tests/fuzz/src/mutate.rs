@@ -1,7 +1,7 @@
 //! Mutations: new inputs made of old ones. All random choices come from a generator with a seed, so a run can be
 //! repeated.
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt as _, rngs::SmallRng};
 
 use crate::{
     targets::{Shape, Target},

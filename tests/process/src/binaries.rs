@@ -15,8 +15,9 @@ use anyhow::{Context as _, ensure};
 pub fn profile_dir() -> PathBuf {
     let exe = std::env::current_exe().expect("a running program has a path");
     let dir = exe.parent().expect("a file is in a folder");
-    // Tests are in the folder deps, and binaries beside it.
-    let dir = if dir.ends_with("deps") { dir.parent().expect("deps is in a folder") } else { dir };
+    // Binaries are in the folder of the profile, and tests below it, in build/PACKAGE/HASH/out.
+    let build = dir.ancestors().nth(3).filter(|build| dir.ends_with("out") && build.ends_with("build"));
+    let dir = build.and_then(Path::parent).unwrap_or(dir);
     // tests/cargo puts its binaries one folder deeper. They must find the same files as the tests.
     match (dir.parent().filter(|above| above.ends_with("optimised")), dir.file_name()) {
         (Some(optimised), Some(profile)) => optimised.with_file_name(profile),

@@ -66,7 +66,7 @@ pub fn release(release: &Release) -> anyhow::Result<PathBuf> {
 }
 
 /// Puts the sources of a commit into a new folder, without their profiles. Those would optimise, which takes three
-/// times as long, and would differ between commits.
+/// times as long, and would differ between commits. The sources get our compiler, so that no other must be installed.
 fn unpack(commit: &str, sources: &Path) -> anyhow::Result<()> {
     let (archive, manifest) = (sources.with_extension("tar"), sources.join("Cargo.toml"));
     run(Command::new("git").current_dir(binaries::repository()).args(["archive", commit, "--output"]).arg(&archive))
@@ -74,6 +74,7 @@ fn unpack(commit: &str, sources: &Path) -> anyhow::Result<()> {
     fs::create_dir(sources)?;
     // With the times of the commit, cargo could take what it has built of another commit for up to date.
     run(Command::new("tar").current_dir(sources).args(["--touch", "-xf"]).arg(&archive))?;
+    fs::copy(binaries::repository().join("rust-toolchain.toml"), sources.join("rust-toolchain.toml"))?;
     let text = fs::read_to_string(&manifest)?;
     let sections: Vec<&str> = text.split("\n[").filter(|section| !section.starts_with("profile.")).collect();
     Ok(fs::write(manifest, sections.join("\n["))?)

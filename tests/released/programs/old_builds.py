@@ -61,6 +61,8 @@ class OldBuild:
         sources.mkdir()
         # With the times of the commit, cargo could take what it has built of another commit for up to date.
         output("tar", "--touch", "-xf", archive, cwd=sources)
+        # The libraries must fit the compiler of this checkout, which links the tests.
+        shutil.copy(ROOT / "rust-toolchain.toml", sources)
         # The profiles would optimise, and would differ between commits.
         sections = (sources / "Cargo.toml").read_text().split("\n[")
         (sources / "Cargo.toml").write_text("\n[".join(it for it in sections if not it.startswith("profile.")))
@@ -68,7 +70,8 @@ class OldBuild:
 
     def build(self) -> dict[str, str]:
         """Fills the folder unless it is complete. Returns the library of each crate that the tests may name."""
-        receipt = self.folder / "libraries.json"
+        # Only the compiler that has built a library can link it.
+        receipt = self.folder / f"libraries-{output('rustc', '--version').split()[1]}.json"
         SHARED_TARGET.parent.mkdir(parents=True, exist_ok=True)
         with SHARED_TARGET.with_suffix(".lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
@@ -83,7 +86,8 @@ class OldBuild:
     def rustc_arguments(self) -> list[str]:
         """Returns the arguments with which the compiler finds the dependencies of the tests."""
         externs = [f"--extern={name}={file}" for name, file in self.build().items()]
-        return [*externs, f"-Ldependency={self.folder}", f"-Ldependency={SHARED_TARGET}/debug/deps"]
+        folders = [self.folder, *SHARED_TARGET.glob("debug/build/*/*/out")]
+        return [*externs, *(f"-Ldependency={folder}" for folder in folders)]
 
     def _compile(self, sources: Path) -> dict[str, str]:
         programs = ["runner", "tenure"] if self.has_runners else ["runner"]

@@ -55,7 +55,8 @@ class Workspace:
     def dependencies(self, name: str) -> list[str]:
         """Returns the arguments with which the compiler finds the dependencies of a package."""
         own = self.library(name)
-        arguments = ["-L", f"dependency={own.parent}"]
+        # Each library has a folder of its own.
+        arguments = [f"-Ldependency={file.parent}" for files in self._libraries.values() for file in files]
         # A dependency of build scripts is compiled twice. The library knows which of the two it was linked with.
         linked = set(re.findall(r"^\d+ (\S+)", output("rustc", "-Zls=root", own, env=UNSTABLE), re.MULTILINE))
         for dependency in self._dependencies[self.packages[name]["id"]]:

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{Rng, RngExt as _};
 use tenure_checker::{
     history::{Outcome, ReleaseOutcome, RequestName},
     joined_history::{parent, sublease_number},
@@ -109,7 +109,7 @@ struct Process {
 }
 
 impl Process {
-    fn new(name: String, rng: &mut StdRng) -> Self {
+    fn new(name: String, rng: &mut impl Rng) -> Self {
         let fatal_stage = [Stage::Sent, Stage::Queued, Stage::Granted, Stage::Holding][rng.random_range(0..4)];
         // A worker needs a few seconds to get its shards.
         let longest_ms = [600, 3_000, 10_000][rng.random_range(0..3)];

@@ -16,7 +16,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tenure_server::disk::{Disk, EntryVisitor, Expected, NewFile, OpenedLog};
 use tokio::time::sleep;
 

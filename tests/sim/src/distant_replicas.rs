@@ -33,7 +33,7 @@ const UNDER_WAY: u64 = 3;
 /// The cluster did not complete a step in time.
 pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
     let seed = 1;
-    mad_turmoil::rand::set_rng(rand_010::SeedableRng::seed_from_u64(seed));
+    mad_turmoil::rand::set_rng(rand::SeedableRng::seed_from_u64(seed));
     let _clocks = mad_turmoil::time::SimClocksGuard::init();
     let raft = if fits { RaftTiming::for_round_trip(2 * one_way) } else { RaftTiming::default() };
     let plan = Plan { replicas: 3, clocks: Clocks::Promised, latency: (one_way, one_way), raft, ..Plan::of(seed) };
@@ -94,7 +94,7 @@ pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
 async fn serve(user: UserMachine, seed: u64, one_way: Duration, served: Rc<Cell<u32>>) -> turmoil::Result {
     let client = user.default_client(seed)?;
     let one_user = async |user: u32| {
-        for n in 0_u32.. {
+        for n in 0..=u64::MAX {
             // Pauses that are short beside a round trip would keep all users in the same entry.
             tokio::time::sleep(one_way / 5 * user).await;
             if let Ok(lease) = client

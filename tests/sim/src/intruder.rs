@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_client::v1::{self, release_response::Outcome, renew_result::Result as Renewed};
 use tokio::time::sleep;
 

@@ -46,7 +46,7 @@ impl Mode {
     /// # Errors
     /// The trace cannot be written, or a simulated program ended that must not end.
     pub(crate) fn run(self, seed: u64, trace: Option<&Path>) -> anyhow::Result<Report> {
-        mad_turmoil::rand::set_rng(rand_010::SeedableRng::seed_from_u64(seed));
+        mad_turmoil::rand::set_rng(rand::SeedableRng::seed_from_u64(seed));
         let _clocks = mad_turmoil::time::SimClocksGuard::init();
         match self {
             Self::Safety => run::run(Plan::of(seed), trace),

@@ -3,7 +3,7 @@
 
 use std::{cell::Cell, rc::Rc, sync::Arc, time::Duration};
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_client::{Client, v1};
 use tokio::time::{sleep, timeout};
 use turmoil::Sim;

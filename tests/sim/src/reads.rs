@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_checker::history::{Call, Outcome};
 use tenure_client::v1::{self, lease_service_client::LeaseServiceClient};
 use tenure_users::from_wire;

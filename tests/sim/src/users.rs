@@ -3,7 +3,7 @@
 
 use std::{cell::Cell, rc::Rc, sync::Arc, time::Duration};
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_checker::history::HistoryEvent;
 use tenure_client::{Client, clock::Readings};
 use tenure_users::{Environment, Habits};

@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use tenure_checker::history::HistoryEvent;
 use turmoil::Sim;
 

@@ -4,7 +4,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use prost_types::Timestamp;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_checker::history::BROKEN;
 use tenure_client::{
     HoldResult, RunStep,

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_checker::history::{Belief, Call, HistoryEvent, Outcome, RequestName, Share, Terms};
 use tenure_client::v1::{self, acquire_response};
 use tokio::{

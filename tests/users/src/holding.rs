@@ -2,7 +2,7 @@
 
 use std::{pin::pin, time::Duration};
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_checker::history::{Belief, HistoryEvent};
 use tenure_client::{Lease, Step};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_checker::history::{EndReason, Outcome, ReleaseOutcome};
 
 use crate::{AcquireCall, Environment, User};

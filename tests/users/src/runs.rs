@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_checker::history::{Call, EndReason, HistoryEvent, Outcome, Terms};
 use tenure_client::{Error, v1};
 use tokio::time::timeout;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, seq::SliceRandom as _};
+use rand::{RngExt as _, seq::SliceRandom as _};
 use tenure_checker::history::HistoryEvent;
 use tenure_client::{Client, EndReason, Lease, LostReason};
 use tokio::time::{sleep, timeout};

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_checker::history::{Call, HistoryEvent, Outcome, Share, Terms};
 use tenure_client::{LeaseBuilder, v1};
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::ChaCha12Rng};
 use tenure_client::Client;
 
 use crate::Environment;
@@ -21,7 +21,7 @@ pub struct Habits {
 }
 
 /// One task of a program that uses the SDK, with everything that it does on record.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct User<E> {
     /// Clocks, the record, and the end of the run.
     pub environment: E,
@@ -32,14 +32,27 @@ pub struct User<E> {
     /// The range of its choices.
     pub habits: Arc<Habits>,
     /// The source of its choices. Two users with the same seed make the same choices.
-    pub rng: StdRng,
+    pub rng: ChaCha12Rng,
+}
+
+/// A clone repeats the choices of its original. The generator is not `Clone` itself, so its state is copied.
+impl<E: Clone> Clone for User<E> {
+    fn clone(&self) -> Self {
+        Self {
+            environment: self.environment.clone(),
+            client: self.client.clone(),
+            name: self.name.clone(),
+            habits: Arc::clone(&self.habits),
+            rng: ChaCha12Rng::deserialize_state(&self.rng.serialize_state()),
+        }
+    }
 }
 
 impl<E: Environment> User<E> {
     /// Creates a user that does nothing yet.
     #[must_use]
     pub fn new(environment: E, client: Client, name: String, habits: &Arc<Habits>, seed: u64) -> Self {
-        Self { environment, client, name, habits: Arc::clone(habits), rng: StdRng::seed_from_u64(seed) }
+        Self { environment, client, name, habits: Arc::clone(habits), rng: ChaCha12Rng::seed_from_u64(seed) }
     }
 
     /// Returns the same user with another client.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_checker::history::{Call, EndReason, LeaseState, LeaseView, Outcome, Terms};
 
 use crate::{

@@ -23,7 +23,7 @@ use crate::{
     base::{
         clock::{self, since},
         fail::{Failed, RETRY_DELAY, may_pass},
-        text::{short, timestamp},
+        text::{short, system_time, timestamp},
     },
     commands::terms::set,
     output::runs::Published,
@@ -260,7 +260,7 @@ impl Job {
     /// Fails if the SDK refuses the flags, long before the first due time.
     pub(super) fn check(&self) -> Result<(), Error> {
         let due = self.after(clock::now());
-        self.request(Run::Due(due)).begin_once(due.into()).map(drop)
+        self.request(Run::Due(due)).begin_once(system_time(due)).map(drop)
     }
 
     /// Returns an error that will not pass. After any other, it warns and pauses.

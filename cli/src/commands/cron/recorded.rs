@@ -14,7 +14,10 @@ use super::{
     record::Record,
     seen::{Run, Seen},
 };
-use crate::{base::fail::Failed, output::left_out};
+use crate::{
+    base::{fail::Failed, text::system_time},
+    output::left_out,
+};
 
 pub(super) struct Recorded {
     job: Rc<Job>,
@@ -116,7 +119,7 @@ impl Recorded {
         if !self.job.flags.queues() && seen.lease.state() != State::Held {
             request = request.wait_for(Duration::ZERO);
         }
-        let mut attempt = request.begin_following_job(run.due().map(Into::into))?;
+        let mut attempt = request.begin_following_job(run.due().map(system_time))?;
         let outdated = async {
             loop {
                 self.changed_within(MAX_SLEEP).await;

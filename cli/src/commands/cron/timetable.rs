@@ -75,7 +75,7 @@ impl Timetable {
     /// Formats a due time as a clock in the time zone of the schedules shows it.
     pub(super) fn local(&self, due: Timestamp) -> String {
         let zone = self.schedules().first().map_or(jiff::tz::TimeZone::UTC, |schedule| schedule.zone.clone());
-        due.to_zoned(zone).strftime("%a %F %T %:z").to_string()
+        due.to_zoned_datetime(zone).strftime("%a %F %T %:z").to_string()
     }
 
     fn with_ends(&self) -> impl Iterator<Item = (&Period, Timestamp)> {

@@ -14,7 +14,7 @@ use crate::{
     base::{
         clock::{self, since},
         fail::Failed,
-        text::timestamp,
+        text::{system_time, timestamp},
     },
     supervise::results::UPGRADE_INTERVAL,
 };
@@ -127,7 +127,7 @@ impl Unrecorded {
 
     /// Asks for a run, and waits as a standby while another machine has it.
     async fn ask(&self, due: Timestamp) -> Result<Turn, Error> {
-        let mut attempt = self.job.request(Run::Due(due)).begin_once(due.into())?;
+        let mut attempt = self.job.request(Run::Due(due)).begin_once(system_time(due))?;
         loop {
             let step = match attempt.next().await {
                 Ok(step) => step,

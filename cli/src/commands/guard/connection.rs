@@ -36,7 +36,7 @@ type Reader = BufReader<UnixStream>;
 pub(super) async fn accept(socket: &Socket, guard: &Arc<Guard>) {
     let limit = connection_limit();
     let mut tasks = JoinSet::new();
-    for id in 0.. {
+    for id in 0..=u64::MAX {
         let accepted = socket.listener.accept().await;
         while tasks.try_join_next().is_some() {}
         match accepted {

@@ -6,7 +6,7 @@ mod claims;
 mod lookup;
 mod tools;
 
-use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use rmcp::{
     ErrorData, RoleServer, ServerHandler, ServiceExt as _,
@@ -139,7 +139,7 @@ impl ServerHandler for Server {
         let answer = tokio::select! {
             biased;
             answer = self.run(&request.name, request.arguments.unwrap_or_default().into(), cancelled) => answer,
-            never = report_progress(&context) => match never {},
+            never = report_progress(&context) => never,
         };
         // A failure is a result and no error of the protocol, so that the model gets to read it.
         match answer {
@@ -153,8 +153,8 @@ impl ServerHandler for Server {
 }
 
 /// Tells the host again and again for how many seconds a call has waited, if it has asked for progress.
-async fn report_progress(context: &RequestContext<RoleServer>) -> Infallible {
-    let Some(token) = context.meta.get_progress_token() else { return std::future::pending().await };
+async fn report_progress(context: &RequestContext<RoleServer>) -> ! {
+    let Some(token) = context.meta.get_progress_token() else { std::future::pending().await };
     let mut waited = Duration::ZERO;
     loop {
         sleep(PROGRESS_INTERVAL).await;

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
 use serde_json::{Value, json};
 
 use super::{Action, Event, MAX_ABORT_TIME, Settings, State, TermPolicy, Then, WorkEnd};

@@ -243,6 +243,7 @@ impl Retry {
     ///
     /// # Errors
     /// Those of [`Retry::answer`], and a failure if the replica does not answer a ping.
+    #[expect(clippy::result_large_err, reason = "the caller consumes the failure at once")]
     pub(crate) async fn later_answer<T>(
         &mut self,
         limit: Duration,
@@ -263,6 +264,7 @@ impl Retry {
     ///
     /// # Errors
     /// The failure to give to [`Retry::after`], also when there was no answer within `limit`.
+    #[expect(clippy::result_large_err, reason = "the caller consumes the failure at once")]
     pub(crate) async fn answer<T>(
         &self,
         limit: Duration,

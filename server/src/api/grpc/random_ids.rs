@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng, rngs::StdRng};
 
 /// Generates the numbers with `StdRng`, a cryptographic generator: its past output does not reveal what comes next.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use rand::TryRngCore as _;
+use rand::TryRng as _;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SanType, SerialNumber,
@@ -226,7 +226,7 @@ pub(crate) fn token(command: &Token) -> anyhow::Result<()> {
 /// Makes a token, and returns it with its section for the file of tokens.
 pub(crate) fn new_token(command: &Token) -> anyhow::Result<(String, String)> {
     let mut bytes = [0; 32];
-    rand::rngs::OsRng.try_fill_bytes(&mut bytes).context("the operating system returned no random numbers")?;
+    rand::rngs::SysRng.try_fill_bytes(&mut bytes).context("the operating system returned no random numbers")?;
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let token = format!("{}{}", tenure_server::TOKEN_PREFIX, hex(&bytes));
     let quoted = |text: &str| toml::Value::from(text).to_string();

@@ -280,7 +280,7 @@ impl Caller {
             (until < now + DISMISSAL_BURST * DISMISSAL_INTERVAL_NS).then(|| until.max(now) + DISMISSAL_INTERVAL_NS)
         };
         if !self.is_dismissed()
-            && self.port.dismissals_until.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_turn).is_ok()
+            && self.port.dismissals_until.try_update(Ordering::Relaxed, Ordering::Relaxed, take_turn).is_ok()
         {
             self.connection.dismissed.store(true, Ordering::Relaxed);
         }

@@ -15,7 +15,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tenure_lease::SessionId;
 use tokio::{runtime::Handle, sync::Notify, task::JoinHandle, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};

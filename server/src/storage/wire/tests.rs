@@ -464,7 +464,7 @@ fn refusals_survive_the_wire() {
     for refusal in all {
         let sent = refusal_to_wire(refusal.clone());
         let of_first_release = !matches!(refusal, Refusal::Changed { .. } | Refusal::QuotaExceeded { .. });
-        let numbers = peer::Refusal { reason: None, ..sent.clone() };
+        let numbers = peer::Refusal { reason: None, ..sent };
         assert_eq!(refusal_from_wire(numbers), of_first_release.then(|| refusal.clone()));
         assert_eq!(refusal_from_wire(sent), Some(refusal));
     }

@@ -48,7 +48,7 @@ impl Watcher {
         let mut task = JoinSet::new();
         let seen = Arc::clone(&most);
         task.spawn(async move {
-            for turn in 0_u32.. {
+            for turn in 0..=u32::MAX {
                 for (at, replica) in watched.iter().enumerate() {
                     let now = resident(replica.pid, anew[at]).unwrap_or(0);
                     let disk = if turn % DISK_EVERY == 0 { size_of(&replica.data_dir) } else { 0 };

@@ -42,7 +42,7 @@ impl Newcomers {
             let (addr, files, times) = (addr.clone(), files.clone(), Arc::clone(&newcomers.times));
             newcomers.tasks.spawn(async move {
                 tokio::time::sleep(BEGIN_AFTER).await;
-                for number in 0_u32.. {
+                for number in 0..=u32::MAX {
                     let begun = clock::now();
                     let served = tokio::time::timeout(SERVED_WITHIN, serve(&addr, &files, number)).await;
                     let time = matches!(served, Ok(Ok(()))).then(|| clock::since(begun));

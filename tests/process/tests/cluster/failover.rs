@@ -55,7 +55,7 @@ fn contenders(cluster: &Cluster, history: &Arc<History>, rng: &mut Rng) -> JoinS
         let mut plan = Plan::new("load", &format!("wanted-{}", at % 2), "", 1000, &cluster.apis(), at);
         plan.wait_ms = Some(4000);
         tasks.spawn(async move {
-            for turn in 0.. {
+            for turn in 0..=u32::MAX {
                 plan.holder = format!("contender-{at}-{turn}");
                 let hold_for = Duration::from_millis(50 + rng.below(400));
                 let ending = if rng.below(4) == 0 { Ending::Silence } else { Ending::Release };

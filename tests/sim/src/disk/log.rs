@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_proto::peer::v1::Membership;
 use tenure_server::disk::{
     EntryVisitor, Expected, Flushed, Journal, LogHead, LogPosition, Mark, MarkedLog, Marks, OpenedLog, Record,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_proto::v1::lease_service_client::LeaseServiceClient;
 use tokio::time::timeout;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 
 use super::{calls::name_of, scenario::Fault};
 use crate::{clock::nanoseconds, links::LinkState, process::Cpu, replica::Machine, world::World};

@@ -19,7 +19,7 @@ mod scenario;
 
 use std::{cell::RefCell, path::Path, rc::Rc, time::Duration};
 
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use tenure_proto::v1::{StatusResponse, member::Role};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;

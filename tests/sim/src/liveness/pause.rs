@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_checker::history::Outcome;
 use tenure_proto::{
     peer::v1::{HelloRequest, VitalsRequest, peer_service_client::PeerServiceClient},

@@ -5,7 +5,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use rand::{
-    Rng as _,
+    RngExt as _,
     seq::{IndexedRandom as _, SliceRandom as _},
 };
 use tenure_proto::v1::{InitRequest, cluster_service_client::ClusterServiceClient};
@@ -122,7 +122,7 @@ impl Operator {
         self.world.committed.durability.retire_cluster();
         let ids = self.configure_founders(false);
         let count = self.rng.random_range(1..=ids.len().min(2));
-        for id in ids.choose_multiple(&mut self.rng, count).copied().collect::<Vec<_>>() {
+        for id in ids.sample(&mut self.rng, count).copied().collect::<Vec<_>>() {
             self.insist(&format!("restore on n{id}"), |operator| {
                 let machine = operator.machine(id);
                 let backup = Arc::clone(backup);

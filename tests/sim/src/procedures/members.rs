@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tenure_proto::v1::{AddMemberRequest, RemoveMemberRequest, cluster_service_client::ClusterServiceClient};
 use tonic::{Code, Status};
 

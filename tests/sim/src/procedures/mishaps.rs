@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::{
-    Rng as _,
+    RngExt as _,
     seq::{IndexedRandom as _, SliceRandom as _},
 };
 use tonic::Code;

@@ -13,7 +13,7 @@ mod operator;
 
 use std::{path::Path, time::Duration};
 
-use rand::{Rng as _, seq::IndexedRandom as _};
+use rand::{RngExt as _, seq::IndexedRandom as _};
 
 use self::operator::Operator;
 use crate::{

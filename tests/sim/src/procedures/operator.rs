@@ -3,7 +3,7 @@
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use futures::future::LocalBoxFuture;
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use tenure_proto::v1::{StatusRequest, cluster_service_client::ClusterServiceClient, member::Role};
 use tokio::{sync::mpsc, time::timeout};
 use tonic::{Status, transport::Channel};

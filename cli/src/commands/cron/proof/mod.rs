@@ -9,7 +9,7 @@ mod runner;
 
 use std::{collections::BTreeSet, time::Duration};
 
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
 use tenure_lease::{
     UnixMillis,
     engine::{JobAction, RunId},

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use jiff::Timestamp;
-use rand::{Rng as _, rngs::SmallRng};
+use rand::{RngExt as _, rngs::SmallRng};
 use tenure_lease::{
     Acquire, Release, ReleaseBy, Renew, RenewItem, SessionId, Terms,
     engine::{Attend, Command, Complete, HoldResult, JobAction, Outcome, RenewResult, Yield},

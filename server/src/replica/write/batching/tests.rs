@@ -1,6 +1,6 @@
 //! Examples of each rule, and a seeded model of a proposer that wakes only for the events which the policy names.
 
-use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{RngExt as _, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 use super::*;
 use crate::base::overlap::MAX_UNDER_WAY;
