@@ -30,6 +30,9 @@ class Types:
         match kind:
             case "resolved_path":
                 return self.name(inner)
+            case "primitive" if inner == "never":
+                # `Infallible` is an alias of `!`, and the listings of releases have that name.
+                return "Infallible"
             case "generic" | "primitive" | "lifetime":
                 return str(inner)
             case "type":
