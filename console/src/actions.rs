@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::LeaseKey;
 use tonic::{Code, Status};
 
@@ -113,7 +113,7 @@ impl Action<'_> {
     }
 
     /// Returns the fields of a yield, with the values that a form had.
-    fn terms_of_yield(&self, form: &[u8]) -> Markup {
+    fn terms_of_yield(&self, form: &[u8]) -> Html {
         let report = self.page.console.replica.lease(&self.whole_lease(), MAX_SUCCESSORS);
         let queue = report.map(|report| report.queue).unwrap_or_default();
         let chosen = exact_field(form, "successor");
@@ -149,7 +149,7 @@ pub(crate) fn admit(page: &Page<'_>, viewer: &dyn Viewer, right: Right, key: &Le
     Ok(field(page.head.uri.query().unwrap_or_default().as_bytes(), "token").parse().unwrap_or(0))
 }
 
-pub(crate) fn name_field(name: &str) -> Markup {
+pub(crate) fn name_field(name: &str) -> Html {
     html! {
         label { span { "Type " code { (name) } " to confirm" } input name="name" required autofocus autocomplete="off"; }
     }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::response::{Html, IntoResponse as _, Response};
+use axum::response::{IntoResponse as _, Response};
 use http::{StatusCode, header::AUTHORIZATION, request::Parts};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use tenure_lease::{LeaseKey, split_sublease};
 use tonic::{Code, Status};
 
@@ -40,7 +40,8 @@ impl Page<'_> {
         let content = html! {
             div #parts data-origins=(self.origins.join(" ")) {
                 @for part in &view.parts {
-                    div class=(part.class) { (PreEscaped(self.console.visible(part, screen, viewer))) }
+                    @let escaped = self.console.visible(part, screen, viewer).to_owned();
+                    div class=(part.class) { (Html::from_already_escaped(escaped)) }
                 }
             }
             p #silence .banner role="alert" hidden {
@@ -65,11 +66,11 @@ impl Page<'_> {
         self.plain(code(refusal), code(refusal).canonical_reason().unwrap_or_default(), &problem(refusal))
     }
 
-    pub(crate) fn plain(&self, code: StatusCode, title: &str, content: &Markup) -> Response {
+    pub(crate) fn plain(&self, code: StatusCode, title: &str, content: &Html) -> Response {
         self.frame(code, title, None, content)
     }
 
-    fn frame(&self, code: StatusCode, title: &str, screen: Option<&Screen>, content: &Markup) -> Response {
+    fn frame(&self, code: StatusCode, title: &str, screen: Option<&Screen>, content: &Html) -> Response {
         let commands = screen.filter(|_| code.is_success()).map(|screen| self.commands(screen)).unwrap_or_default();
         let page = html! {
             (DOCTYPE)
@@ -103,10 +104,10 @@ impl Page<'_> {
                 }
             }
         };
-        (code, Html(page.into_string())).into_response()
+        (code, axum::response::Html(page.into_string())).into_response()
     }
 
-    fn navigation(&self, screen: Option<&Screen>) -> Markup {
+    fn navigation(&self, screen: Option<&Screen>) -> Html {
         html! {
             header {
                 a.skip href="#main" { "Skip to content" }
@@ -132,7 +133,7 @@ impl Page<'_> {
         }
     }
 
-    fn namespace_choice(&self, chosen: &str) -> Markup {
+    fn namespace_choice(&self, chosen: &str) -> Html {
         let may_see_all = self.viewer.as_ref().is_some_and(|viewer| viewer.may(Right::List, None, None));
         let current = |name: &str| (name == chosen).then_some("true");
         html! {
@@ -221,7 +222,7 @@ fn title(screen: &Screen) -> String {
     }
 }
 
-fn problem(refusal: &Status) -> Markup {
+fn problem(refusal: &Status) -> Html {
     html! { p.problem role="alert" { (text::sentence(refusal.message())) } }
 }
 
@@ -236,7 +237,7 @@ fn code(refusal: &Status) -> StatusCode {
     }
 }
 
-fn filter_form(filter: &Filter, screen: &Screen) -> Markup {
+fn filter_form(filter: &Filter, screen: &Screen) -> Html {
     html! {
         form.filter role="search" {
             label { "Name or holder"

@@ -1,6 +1,6 @@
 //! The pieces of which screens are made.
 
-use maud::Markup;
+use maud::Html;
 
 use crate::Right;
 
@@ -15,7 +15,7 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    pub(crate) fn new(class: &'static str, html: Markup) -> Self {
+    pub(crate) fn new(class: &'static str, html: Html) -> Self {
         Self { html: html.into_string(), class, right: None }
     }
 

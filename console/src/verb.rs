@@ -1,6 +1,6 @@
 //! The things that a viewer can do to a hold or a job, with their addresses, labels and rights.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::Lease;
 use tenure_proto::v1::update_job_request::Action;
 
@@ -103,7 +103,7 @@ impl JobVerb {
         matches!(self.action, None | Some(Action::Cancel))
     }
 
-    pub(crate) fn button(&self, lease: &Lease, is_possible: bool) -> Markup {
+    pub(crate) fn button(&self, lease: &Lease, is_possible: bool) -> Html {
         html! {
             @if is_possible {
                 a.button href={

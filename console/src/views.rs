@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 use parking_lot::Mutex;
 use tonic::Status;
 
@@ -165,7 +165,7 @@ impl Views {
     }
 }
 
-fn doubt(is_current: bool) -> Markup {
+fn doubt(is_current: bool) -> Html {
     html! {
         @if !is_current {
             p.banner role="alert" {

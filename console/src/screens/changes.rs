@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{
     EndReason, Event, EventKind, LeaseKey, QUARANTINE_HOLDER, UnixMillis, engine::EventView, split_sublease,
 };
@@ -15,12 +15,7 @@ const MAX_MOVES: usize = 30;
 
 /// Returns the newest change of holder of each lease, and the newest that was no release or plain grant. Subleases,
 /// nodes that join, and the runs of the leases in `jobs` would crowd out all others.
-pub(super) fn latest(
-    changes: &[Arc<Event>],
-    jobs: &BTreeSet<(&str, &str)>,
-    namespace: &str,
-    now: UnixMillis,
-) -> Markup {
+pub(super) fn latest(changes: &[Arc<Event>], jobs: &BTreeSet<(&str, &str)>, namespace: &str, now: UnixMillis) -> Html {
     let mut seen = BTreeSet::new();
     let shown = changes.iter().rev().filter(|change| {
         let lease = &change.lease;
@@ -49,7 +44,7 @@ pub(super) fn latest(
 }
 
 /// Says who has lost the lease and how, and who has got it.
-fn story(change: &Event) -> Markup {
+fn story(change: &Event) -> Html {
     let next = change.lease.holder.as_ref().filter(|_| change.kind == EventKind::Acquired);
     if next.is_some_and(|name| **name == *QUARANTINE_HOLDER) {
         return html! { (badge("quarantined")) " The cluster was restored." };
@@ -65,14 +60,16 @@ fn story(change: &Event) -> Markup {
 }
 
 /// Returns the newest grants and ends of the shards of a group, or of the subleases of another lease.
-pub(super) fn of_subleases(changes: &[EventView], key: &LeaseKey, is_group: bool, now: UnixMillis) -> Markup {
+pub(super) fn of_subleases(changes: &[EventView], key: &LeaseKey, is_group: bool, now: UnixMillis) -> Html {
     let moves = changes.iter().rev().filter_map(|change| {
         let (whole, number) = split_sublease(&change.lease.name)?;
         let is_move = change.ended.is_some() || change.kind == EventKind::Acquired;
         (is_move && change.lease.namespace == key.namespace && whole == &*key.name).then_some((number, change))
     });
+    let mut moves = moves.take(MAX_MOVES).peekable();
+    let is_empty = moves.peek().is_none();
     let rows = html! {
-        @for (number, change) in moves.take(MAX_MOVES) {
+        @for (number, change) in moves {
             @let note = change.ended.as_ref().and_then(|hold| change.work().note(hold.token));
             tr {
                 td { @if let Some(time) = change.time() { (text::moment(time, now)) } }
@@ -85,7 +82,7 @@ pub(super) fn of_subleases(changes: &[EventView], key: &LeaseKey, is_group: bool
     let (title, part) = if is_group { ("Latest shard moves", "Shard") } else { ("Latest holder changes", "Sublease") };
     html! {
         h2 { (title) }
-        @if rows.0.is_empty() { p.card.muted { "No recent changes. Open a shard or sublease to see its history." } }
+        @if is_empty { p.card.muted { "No recent changes. Open a shard or sublease to see its history." } }
         @else { (table(title, &[("Time (UTC)", "medium"), (part, "short"), ("Change", ""), ("Result", "")], &rows)) }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::UnixMillis;
 use tenure_proto::v1::{Member, StatusResponse, member::Role};
 
@@ -53,7 +53,7 @@ fn healthy_voters(status: &StatusResponse) -> (usize, usize) {
     (voters().filter(|voter| is_healthy(voter)).count(), voters().count())
 }
 
-fn health(status: &StatusResponse) -> Markup {
+fn health(status: &StatusResponse) -> Html {
     let (healthy, voters) = healthy_voters(status);
     let troubled = status.members.iter().find(|member| !is_healthy(member));
     let raft_leader = status.members.iter().find(|member| member.is_raft_leader && status.progress_known);
@@ -75,7 +75,7 @@ fn health(status: &StatusResponse) -> Markup {
     }
 }
 
-fn row(member: &Member, status: &StatusResponse) -> Markup {
+fn row(member: &Member, status: &StatusResponse) -> Html {
     let health = member.health.clone().unwrap_or_default();
     let newest = status.members.iter().map(|member| member.matched_index).max().unwrap_or(0);
     let round_trip = health.round_trip.and_then(|time| Duration::try_from(time).ok());
@@ -98,7 +98,7 @@ fn row(member: &Member, status: &StatusResponse) -> Markup {
     }
 }
 
-fn replica(ClusterReport { metrics, clock_progress: (real, counted), .. }: &ClusterReport, now: UnixMillis) -> Markup {
+fn replica(ClusterReport { metrics, clock_progress: (real, counted), .. }: &ClusterReport, now: UnixMillis) -> Html {
     let value = |name| series(metrics, name).next().map_or(0, |(_, value)| value);
     let ms = |time: Duration| text::span(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
     let certificates: Vec<_> = series(metrics, "tenure_certificate_expiry_timestamp_seconds").collect();

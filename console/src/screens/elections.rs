@@ -1,6 +1,6 @@
 //! The elections: who leads each, who is next, and why the one before lost it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{LeaseKey, LeaseRef, Selector, UnixMillis};
 
 use super::{
@@ -58,7 +58,7 @@ fn row(
     holds: &Holds,
     now: UnixMillis,
     is_unelected: bool,
-) -> Markup {
+) -> Html {
     html! {
         tr {
             td { (link((&lease.namespace, &lease.name))) }

@@ -1,6 +1,6 @@
 //! The table of the groups that divide shards among their workers.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{LeaseRef, engine::Group};
 
 use super::{Selection, badge, link, nothing, table};
@@ -47,7 +47,7 @@ pub(super) const fn state(group: Group) -> &'static str {
     }
 }
 
-fn row(lease: &LeaseRef<'_>) -> Markup {
+fn row(lease: &LeaseRef<'_>) -> Html {
     let group = screen::group(lease).unwrap_or_default();
     let held = group.shards - group.without_holder;
     html! {

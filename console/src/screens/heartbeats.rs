@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{LeaseRef, UnixMillis};
 
 use super::{Selection, badge, figures, link, nothing, table};
@@ -123,7 +123,7 @@ fn tiles(nodes: &[LeaseRef<'_>], label: &str, prefix: &str) -> Vec<Part> {
     (0..PAGE_SIZE / TILES_PER_PART).map(part).map(|html| Part::new("tiles", html)).collect()
 }
 
-fn troubled(nodes: &[LeaseRef<'_>], now: UnixMillis) -> Markup {
+fn troubled(nodes: &[LeaseRef<'_>], now: UnixMillis) -> Html {
     let nodes = nodes.iter().map(|node| (node, CONDITIONS[condition(node)]));
     let nodes: Vec<_> = nodes.filter(|(_, condition)| matches!(*condition, "late" | "gone")).collect();
     let rows = html! {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{
     EndReason, Hold, HoldFacts, LeaseKey, QUARANTINE_HOLDER, SHARED_HOLDER, UnixMillis,
     engine::{HoldNote, HoldResult, PROCESS_DIED},
@@ -110,7 +110,7 @@ impl Holds {
     }
 
     /// Says whose hold has ended last, when and why.
-    pub(super) fn last_end(&self, now: UnixMillis) -> Markup {
+    pub(super) fn last_end(&self, now: UnixMillis) -> Html {
         let Some((at, end)) = self.last_ended().and_then(|at| Some((at, self.list[at].end_time?))) else {
             return html! { span.muted { "none" } small { "No previous holder." } };
         };

@@ -1,6 +1,6 @@
 //! The top of the page of a job: its runs, how they went, its runners, and what a viewer can do.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{
     LeaseState, UnixMillis,
     engine::{Account, Job, JobState, LeaseView, LeftOutOutcome, LeftOutReason},
@@ -40,7 +40,7 @@ pub(super) fn deletion(view: Option<&LeaseView>) -> Part {
     Part::new("action", button.unwrap_or_default()).needing(Right::Delete)
 }
 
-fn section(runs: &Runs, now: UnixMillis) -> Markup {
+fn section(runs: &Runs, now: UnixMillis) -> Html {
     let (words, next) = runs.state(now);
     let results = runs.view.as_ref().and_then(|view| view.work().results.as_ref());
     html! {
@@ -73,7 +73,7 @@ fn section(runs: &Runs, now: UnixMillis) -> Markup {
     }
 }
 
-fn left_out(account: &Account, now: UnixMillis) -> Markup {
+fn left_out(account: &Account, now: UnixMillis) -> Html {
     let rows = html! {
         @for record in account.left_out.iter().rev() {
             @let (class, word) = match record.outcome {
@@ -113,7 +113,7 @@ const fn reason(reason: LeftOutReason) -> &'static str {
     }
 }
 
-fn runners(job: &Job, now: UnixMillis) -> Markup {
+fn runners(job: &Job, now: UnixMillis) -> Html {
     let mut names: Vec<&str> = job.runners(now).map(|runner| &*runner.name).collect();
     names.sort_unstable();
     html! { (names.len()) small { (holder(&names.join(", "))) } }

@@ -1,6 +1,6 @@
 //! One lease: its holder, its subleases, shards or runs, its data, its queue and its holds.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{Labels, Lease, LeaseKey, Terms, UnixMillis, engine::LeaseView, split_sublease};
 
 use super::{
@@ -83,7 +83,7 @@ fn is_group(lease: &Lease) -> bool {
     lease.standing().shards > 0
 }
 
-fn link_to_whole(LeaseKey { namespace, name }: &LeaseKey, is_shard: bool) -> Markup {
+fn link_to_whole(LeaseKey { namespace, name }: &LeaseKey, is_shard: bool) -> Html {
     html! {
         @if let Some((whole, number)) = split_sublease(name) {
             p.whole.muted {
@@ -101,7 +101,7 @@ fn summary(
     holds: &Holds,
     subleases: Option<&Subleases>,
     now: UnixMillis,
-) -> Markup {
+) -> Html {
     let LeaseReport { lease, clock, .. } = report;
     let subleases = subleases.filter(|_| lease.standing().is_placeholder);
     html! {
@@ -138,7 +138,7 @@ fn summary(
     }
 }
 
-fn button(lease: &Lease, verb: Verb) -> Markup {
+fn button(lease: &Lease, verb: Verb) -> Html {
     let (path, label) = (text::path(&lease.namespace, &lease.name), verb.label());
     html! {
         @if lease.standing().is_placeholder {
@@ -149,7 +149,7 @@ fn button(lease: &Lease, verb: Verb) -> Markup {
     }
 }
 
-fn details(lease: &Lease) -> Markup {
+fn details(lease: &Lease) -> Html {
     let pairs = |map: &Labels| html! { @for (key, value) in map { div { code { (key) "=" (text::shown(value)) } } } };
     let standing = lease.standing();
     html! {
@@ -177,7 +177,7 @@ fn details(lease: &Lease) -> Markup {
     }
 }
 
-fn queue(LeaseReport { lease, queue, .. }: &LeaseReport, terms: &[(Terms, bool)]) -> Markup {
+fn queue(LeaseReport { lease, queue, .. }: &LeaseReport, terms: &[(Terms, bool)]) -> Html {
     let is_group = is_group(lease);
     let has_shares =
         (lease.standing().is_placeholder && !is_group) || terms.iter().any(|(terms, _)| terms.share.is_some());

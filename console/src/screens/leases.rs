@@ -1,6 +1,6 @@
 //! The table of leases.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{LeaseRef, LeaseState, LeaseTime};
 
 use super::{
@@ -46,7 +46,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     vec![Part::new("", figures(counted)), Part::new("pager", selection.pager(filter)), Part::new("", list)]
 }
 
-fn row(replica: &dyn Replica, listed: &LeaseRef<'_>, clock: LeaseTime) -> Markup {
+fn row(replica: &dyn Replica, listed: &LeaseRef<'_>, clock: LeaseTime) -> Html {
     let (lease, kind, group) = (&*listed.to_lease(), screen::kind(replica, listed), screen::group(listed));
     let state = match kind {
         "job" => runs::states(replica, listed, replica.wall_time(), &mut 0).first().copied().map(text::job_state),

@@ -19,7 +19,7 @@ pub(crate) mod why;
 
 use std::borrow::Cow;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{Lease, LeaseRef, LeaseState, LeaseTime, QUARANTINE_HOLDER, SHARED_HOLDER, engine::HoldResult};
 
 use crate::{
@@ -59,7 +59,7 @@ impl<'a> Selection<'a> {
     }
 
     /// Says which leases are shown, with links to other pages.
-    fn pager(&self, filter: &Filter) -> Markup {
+    fn pager(&self, filter: &Filter) -> Html {
         let end = self.before + self.page.len() as u64;
         html! {
             span.muted { (text::count((self.before + 1).min(end))) "–" (text::count(end)) " of " (text::count(self.total)) }
@@ -72,7 +72,7 @@ impl<'a> Selection<'a> {
 }
 
 /// Returns a table that scrolls sideways on narrow screens. Each column has a heading, and a class for its width.
-fn table(label: &str, columns: &[(&str, &str)], rows: &Markup) -> Markup {
+fn table(label: &str, columns: &[(&str, &str)], rows: &Html) -> Html {
     html! {
         div.table role="region" aria-label=(label) tabindex="0" {
             table {
@@ -84,32 +84,32 @@ fn table(label: &str, columns: &[(&str, &str)], rows: &Markup) -> Markup {
 }
 
 /// Returns large figures, each with its name.
-fn figures(figures: impl IntoIterator<Item = (Markup, String)>) -> Markup {
+fn figures(figures: impl IntoIterator<Item = (Html, String)>) -> Html {
     html! { dl.figures { @for (name, value) in figures { div { dt { (name) } dd { (value) } } } } }
 }
 
 /// Returns a word in the colour that belongs to it.
-fn badge(word: &str) -> Markup {
+fn badge(word: &str) -> Html {
     html! { span class={ "badge " (word.replace(' ', "-")) } { (word) } }
 }
 
-fn link((namespace, name): (&str, &str)) -> Markup {
+fn link((namespace, name): (&str, &str)) -> Html {
     html! { a href=(text::path(namespace, name)) { span.muted { (namespace) "/" } (name) } }
 }
 
 /// Returns the name of a holder, which is whole in its tooltip if a cell cuts it off.
-fn holder(name: &str) -> Markup {
+fn holder(name: &str) -> Html {
     let name = text::shown(name);
     html! { bdi title=(name) { (name) } }
 }
 
 /// Says how work went, in red if it has failed.
-fn result(result: &HoldResult) -> Markup {
+fn result(result: &HoldResult) -> Html {
     html! { span class=[result.failed.then_some("failure")] { (holder(&text::result(result))) } }
 }
 
 /// Returns the present holder of a lease, or the number of those who share it.
-fn present_holder(lease: &Lease) -> Markup {
+fn present_holder(lease: &Lease) -> Html {
     let standing = lease.standing();
     html! {
         @if standing.shards > 0 && standing.is_placeholder { (text::counted(standing.shards.into(), "shard")) }
@@ -119,7 +119,7 @@ fn present_holder(lease: &Lease) -> Markup {
 }
 
 /// Returns the holder of a hold that may be over. Nobody remembers how many have shared it.
-fn holder_of_hold(name: &str) -> Markup {
+fn holder_of_hold(name: &str) -> Html {
     if name == SHARED_HOLDER {
         html! { "shared" }
     } else {
@@ -142,7 +142,7 @@ fn status(lease: &Lease, clock: LeaseTime) -> &'static str {
 
 /// Returns a bar and words that count down to the end of a drain time, or else to the deadline. `after` follows the
 /// latter. A shared lease has neither.
-fn time_left(lease: &Lease, clock: LeaseTime, after: &str) -> Markup {
+fn time_left(lease: &Lease, clock: LeaseTime, after: &str) -> Html {
     let standing = lease.standing();
     let deadline = lease.deadline.filter(|_| !standing.is_placeholder);
     html! {
@@ -165,6 +165,6 @@ fn holder_data(lease: &Lease) -> Cow<'_, str> {
 }
 
 /// Tells how to fill a screen that has nothing to show.
-fn nothing(what: &str, command: &str) -> Markup {
+fn nothing(what: &str, command: &str) -> Html {
     html! { p.card.empty { "No " (what) " matches. To create one, run " code { (command) } "." } }
 }

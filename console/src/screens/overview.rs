@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{Event, LeaseKey, LeaseRef, LeaseState, Leases, UnixMillis, engine::JobState};
 
 use super::{
@@ -54,7 +54,7 @@ impl<'a, K: Ord> Troubled<'a, K> {
         }
     }
 
-    fn panel(&self, panel: &Panel<'_>, detail: impl Fn(&K, &LeaseRef<'a>) -> Markup) -> Part {
+    fn panel(&self, panel: &Panel<'_>, detail: impl Fn(&K, &LeaseRef<'a>) -> Html) -> Part {
         let class = if self.first.is_empty() { "calm" } else { panel.class };
         let html = html! {
             h2 { a href=(panel.link) { (panel.title) } }
@@ -68,7 +68,7 @@ impl<'a, K: Ord> Troubled<'a, K> {
     }
 
     /// Returns the panel of an optional feature, which is empty unless that is in use.
-    fn panel_if_used(&self, panel: &Panel<'_>, detail: impl Fn(&K, &LeaseRef<'a>) -> Markup) -> Part {
+    fn panel_if_used(&self, panel: &Panel<'_>, detail: impl Fn(&K, &LeaseRef<'a>) -> Html) -> Part {
         if self.among == 0 { Part::new("panel card", html! {}) } else { self.panel(panel, detail) }
     }
 }
@@ -238,7 +238,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter, health: Part) -> Ov
     Overview { parts, changed: changed.collect() }
 }
 
-fn without_leader(election: &LeaseRef<'_>, now: UnixMillis) -> Markup {
+fn without_leader(election: &LeaseRef<'_>, now: UnixMillis) -> Html {
     html! {
         @if election.is_unelected() { "no candidate is taking over" }
         @else if let Some(time) = election.to_lease().renew_time { "last renewal " (text::between(time, now)) " ago" }
@@ -246,7 +246,7 @@ fn without_leader(election: &LeaseRef<'_>, now: UnixMillis) -> Markup {
     }
 }
 
-fn part_of_group(count: u32, lease: &LeaseRef<'_>) -> Markup {
+fn part_of_group(count: u32, lease: &LeaseRef<'_>) -> Html {
     let group = screen::group(lease).unwrap_or_default();
     html! {
         (text::count(count.into())) " of " (text::count(group.shards.into()))

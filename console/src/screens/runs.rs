@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tenure_lease::{
     Event, LeaseKey, LeaseRef, LeaseState, UnixMillis,
@@ -137,7 +137,7 @@ impl Runs {
     }
 
     /// Says what the schedule is, if it is published.
-    pub(super) fn schedule(&self) -> Markup {
+    pub(super) fn schedule(&self) -> Html {
         html! {
             @if let Some(period) = self.job().filter(|job| job.has_schedules()).and_then(|job| job.periods.first()) {
                 code { (holder(&period.schedules.join("; "))) } " " (holder(&period.time_zone))
@@ -149,7 +149,7 @@ impl Runs {
     }
 
     /// Returns a word for each state, and a line about the next due time.
-    pub(super) fn state(&self, now: UnixMillis) -> (Markup, String) {
+    pub(super) fn state(&self, now: UnixMillis) -> (Html, String) {
         let has_begun = self.job().is_some_and(|job| job.attempts.holds > 0);
         let next = match (self.overdue(now), self.next_due()) {
             (Some((due, why)), _) => format!("Due {} ago, {why}", text::between(due, now)),
@@ -169,7 +169,7 @@ impl Runs {
     }
 
     /// Returns so many of the last runs, the oldest first.
-    pub(super) fn row(&self, limit: usize, now: UnixMillis) -> Markup {
+    pub(super) fn row(&self, limit: usize, now: UnixMillis) -> Html {
         let runs: Vec<_> = (0..self.holds.list.len()).filter(|at| self.holds.is_run(*at)).take(limit).collect();
         html! {
             @if runs.is_empty() { span.muted { "No runs recorded." } }
@@ -203,7 +203,7 @@ fn outcome(holds: &Holds, at: usize) -> (&'static str, &'static str) {
 }
 
 /// Says how the run of a hold went.
-pub(super) fn result(holds: &Holds, at: usize) -> Markup {
+pub(super) fn result(holds: &Holds, at: usize) -> Html {
     let (class, word) = outcome(holds, at);
     html! { span class={ "badge " (class) } { (word) } }
 }

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{
     LeaseKey, Leases, QueuePlace, UnixMillis,
     engine::{Group, Results},
@@ -90,7 +90,7 @@ impl ShardMap {
     }
 
     /// Returns the three cards at the top of the page.
-    pub(super) fn summary(&self, group: Group) -> Markup {
+    pub(super) fn summary(&self, group: Group) -> Html {
         let count = group.shards;
         let number = |n: usize| text::count(n as u64);
         let (missing, all) = (self.without_holder.len(), || self.workers.iter().map(|(_, worker)| worker));
@@ -126,7 +126,7 @@ impl ShardMap {
     }
 
     /// Tells how the first of the failing shards have failed.
-    pub(super) fn failures(&self, key: &LeaseKey, now: UnixMillis) -> Markup {
+    pub(super) fn failures(&self, key: &LeaseKey, now: UnixMillis) -> Html {
         let columns =
             [("Shard", "short"), ("Failures in a row", "middling"), ("Last failure", "middling"), ("Result", "")];
         let rows = html! {
@@ -147,7 +147,7 @@ impl ShardMap {
         }
     }
 
-    pub(super) fn section(&self, key: &LeaseKey) -> Markup {
+    pub(super) fn section(&self, key: &LeaseKey) -> Html {
         let (with_card, others) = self.workers.split_at(self.workers.len().min(MAX_CARDS));
         html! {
             h2 { "Shards by worker" }
@@ -183,7 +183,7 @@ impl ShardMap {
     }
 }
 
-fn card(map: &ShardMap, key: &LeaseKey, name: &Markup, condition: &str, shards: &[(u32, bool)]) -> Markup {
+fn card(map: &ShardMap, key: &LeaseKey, name: &Html, condition: &str, shards: &[(u32, bool)]) -> Html {
     let path = text::path(&key.namespace, &key.name);
     let shown = if shards.len() > MAX_NUMBERS { MAX_NUMBERS - 1 } else { shards.len() };
     html! {

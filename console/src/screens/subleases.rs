@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{Lease, LeaseKey, LeaseRef, LeaseState, LeaseTime, Leases, Share, split_sublease};
 
 use super::{badge, holder, status, time_left};
@@ -36,7 +36,7 @@ impl Subleases {
     }
 
     /// Says how much of the limit is used.
-    pub(super) fn usage(&self) -> Markup {
+    pub(super) fn usage(&self) -> Html {
         html! {
             @if let Some(limit) = self.limit {
                 progress value=(self.used) max=(limit) aria-hidden="true" {}
@@ -45,7 +45,7 @@ impl Subleases {
         }
     }
 
-    pub(super) fn section(&self, LeaseKey { namespace, name }: &LeaseKey) -> Markup {
+    pub(super) fn section(&self, LeaseKey { namespace, name }: &LeaseKey) -> Html {
         html! {
             h2 {
                 "Subleases"
@@ -78,7 +78,7 @@ pub(super) fn all<'a>(leases: &'a Leases, key: &'a LeaseKey) -> impl Iterator<It
     })
 }
 
-fn tile(sublease: &Lease, clock: LeaseTime) -> Markup {
+fn tile(sublease: &Lease, clock: LeaseTime) -> Html {
     let (word, weight) = (status(sublease, clock), sublease.standing().share.map_or(1, |share| share.weight));
     html! {
         li {

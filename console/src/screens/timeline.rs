@@ -1,6 +1,6 @@
 //! The holds of a lease on a line of time, with names, an axis and a legend, and the same holds as a table.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::{SHARED_HOLDER, UnixMillis};
 
 use super::{badge, holder, holder_of_hold, holds::Holds, result, runs, table};
@@ -67,7 +67,7 @@ fn percent(units: u64) -> String {
     format!("{}.{:02}%", units / 100, units % 100)
 }
 
-pub(super) fn section(holds: &Holds, now: UnixMillis) -> Markup {
+pub(super) fn section(holds: &Holds, now: UnixMillis) -> Html {
     let Some(start) = holds.list.last().map(|oldest| oldest.acquire_time) else { return html! {} };
     let scale = Scale { start, now };
     html! {
@@ -97,7 +97,7 @@ pub(super) fn section(holds: &Holds, now: UnixMillis) -> Markup {
 }
 
 /// Returns the bar of a hold. It is a picture of its own, which cuts the name off.
-fn bar(holds: &Holds, at: usize, scale: Scale) -> Markup {
+fn bar(holds: &Holds, at: usize, scale: Scale) -> Html {
     let hold = &holds.list[at];
     let from = scale.place(hold.acquire_time).min(WIDTH - MIN_HOLD_WIDTH);
     let width = scale.place(hold.end_time.unwrap_or(scale.now)).saturating_sub(from).max(MIN_HOLD_WIDTH);
@@ -113,7 +113,7 @@ fn bar(holds: &Holds, at: usize, scale: Scale) -> Markup {
 }
 
 /// Returns the time in which a holder had stopped but still owned the lease, with its cause.
-fn gap(holds: &Holds, at: usize, scale: Scale) -> Markup {
+fn gap(holds: &Holds, at: usize, scale: Scale) -> Html {
     let Some(end) = holds.list[at].end_time else { return html! {} };
     let gap_ms = holds.gap_after(at, scale.now);
     let stopped = UnixMillis(holds.next_grant(at, scale.now).0.saturating_sub(gap_ms));
@@ -144,7 +144,7 @@ fn shortened(name: &str, width: u64) -> String {
     }
 }
 
-fn end_mark(holds: &Holds, at: usize, scale: Scale) -> Markup {
+fn end_mark(holds: &Holds, at: usize, scale: Scale) -> Html {
     let (hold, word) = (&holds.list[at], holds.ending(at).0);
     let (_, outline) = MARKS.into_iter().find(|(end, _)| *end == word).unwrap_or(MARKS[0]);
     html! {
@@ -157,7 +157,7 @@ fn end_mark(holds: &Holds, at: usize, scale: Scale) -> Markup {
     }
 }
 
-fn legend() -> Markup {
+fn legend() -> Html {
     html! {
         ul.legend aria-label="Legend" {
             @for (class, meaning) in [("hold", "held"), ("silent", "held, but the holder had stopped"), ("nobody", "not held")] {
@@ -170,7 +170,7 @@ fn legend() -> Markup {
     }
 }
 
-fn list(holds: &Holds, now: UnixMillis) -> Markup {
+fn list(holds: &Holds, now: UnixMillis) -> Html {
     let has_runs = (0..holds.list.len()).any(|at| holds.is_run(at));
     let rows = html! {
         @for (at, hold) in holds.list.iter().enumerate() {

@@ -1,6 +1,6 @@
 //! Shows the explanations that `tenure why` prints.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tenure_lease::LeaseKey;
 use tenure_proto::v1::{self, ending::Cause};
 
@@ -30,7 +30,7 @@ pub(super) fn cause(explanation: &v1::ExplainResponse) -> Option<&'static str> {
 }
 
 /// Returns the card about the latest change of one lease. It has a fixed size, so that a change moves nothing.
-pub(super) fn latest(explanation: Option<&v1::ExplainResponse>) -> Markup {
+pub(super) fn latest(explanation: Option<&v1::ExplainResponse>) -> Html {
     html! {
         h2 { "Why the holder changed" }
         p.card.why role="region" aria-label="Why the holder changed" tabindex="0" {
