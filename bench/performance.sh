@@ -28,8 +28,6 @@ measure_standbys() {
     bench reconnect --clients 10000
     bench reconnect --clients 10000 --no-standby
     bench reconnect --clients 20000
-    bench reconnect --clients 30000 --learners 2
-    bench reconnect --clients 30000
 }
 
 measure_short_leases() {
