@@ -8,7 +8,7 @@ use tokio::signal::unix::{SignalKind, signal};
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let election = Client::from_env_with_credentials()?.election("scheduler").build()?;
-    election.leader().await?; // Fails on a wrong address or CA, which a campaign would retry.
+    election.leader().await?; // Optional: fails on a wrong address or CA, or during an outage.
     let mut terminate = signal(SignalKind::terminate())?;
     let shutdown = async {
         tokio::select! { _ = terminate.recv() => {}, _ = tokio::signal::ctrl_c() => {} }
