@@ -60,7 +60,7 @@ def waiter(trial: Trial) -> None:
 
 def heartbeat(trial: Trial) -> None:
     trial.start_guard()
-    node, token = trial.start_heartbeat(LONG)
+    node, token = trial.start_heartbeat()
     node.kill()
     trial.expect_cause(token, "DIED")
     nodes = json.loads(tenure(trial.site.env["TENURE_ENDPOINTS"], "nodes", "-o", "json"))["nodes"]
@@ -176,7 +176,7 @@ def old_lock(trial: Trial) -> None:
 
 def old_heartbeat(trial: Trial) -> None:
     guard = trial.start_guard()
-    node, token = trial.start_heartbeat(SHORT)
+    node, token = trial.start_heartbeat()
     node.kill()
     guard.wait_for_message("will expire as usual")
     expect_equal(trial.wait_for_end(token)["endReason"], "EXPIRED", "the end reason")

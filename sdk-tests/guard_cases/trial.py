@@ -120,11 +120,19 @@ class Trial:
         command = [sys.executable, "-BS", str(Path(__file__).with_name("holder.py")), role, self.name, str(seconds)]
         return self.spawn(label, command, {"PYTHONPATH": str(ROOT / "sdk/python/src"), **(env or {})})
 
-    def start_heartbeat(self, seconds: int) -> tuple[App, int]:
-        """Returns a process that holds a node's lease, and its token."""
+    def start_heartbeat(self) -> tuple[App, int]:
+        """Returns a process that has renewed a node's lease, and its token.
+
+        The renewal proves that the process has received its grant. A replica releases one that it cannot deliver.
+        """
+
+        def is_renewed() -> bool:
+            lease = self.lease()
+            return lease.get("state") == "HELD" and lease["renewTime"] != lease["acquireTime"]
+
         self.namespace = "nodes"
-        app = self.start("node", "heartbeat", seconds)
-        until(lambda: self.lease().get("state") == "HELD", "the node has its lease", PATIENCE)
+        app = self.start("node", "heartbeat", SHORT)
+        until(is_renewed, "the node has renewed its lease", PATIENCE)
         return app, int(self.lease()["token"])
 
     def add_heir(self, **fields: object) -> Heir:

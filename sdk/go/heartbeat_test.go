@@ -1,6 +1,7 @@
 package tenure_test
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"iter"
@@ -115,9 +116,16 @@ func TestAWatchFollowsANodeOfTheCommandLine(t *testing.T) {
 			}
 		}
 	}
-	node := s.cli("heartbeat node-1 --label zone=a --duration 2s --data here")
+	node := s.cli("heartbeat node-1 --label zone=a --duration 2s --data here -o name")
+	states := bufio.NewScanner(must(node.StdoutPipe()))
 	check(node.Start())
+	defer time.AfterFunc(patience, func() { _ = node.Process.Kill() }).Stop()
 	equal(t, string(awaitNode(tenure.NodeReady).Lease.HolderData), "here")
+	// A watch can see a grant before its holder does. A replica releases a grant that it cannot deliver, so a node that
+	// is killed before it reports READY can end as Left.
+	for states.Text() != "READY" {
+		equal(t, states.Scan(), true)
+	}
 	check(node.Process.Kill())
 	equal(t, node.Wait() != nil, true)
 	since := awaitNode(tenure.NodeUnknown).UnknownSince

@@ -112,6 +112,8 @@ async fn killed_node_is_gone_at_once_and_counted() -> anyhow::Result<()> {
     let node = tenure(&cluster, "heartbeat web --duration 1h")?;
     node.says("guarded by").await?;
     printed(&nodes, "\"Ready\"").await?;
+    // A watch can see a grant before its holder does, and a replica releases a grant that it cannot deliver.
+    printed(&node, "READY").await?;
     node.signal(Signal::KILL)?;
     let gone = |line: &str| serde_json::from_str::<Value>(line).ok().filter(|node| node["state"] == "Unknown");
     let watched = nodes.line("a node that is gone", gone).await?;

@@ -65,8 +65,12 @@ final class HeartbeatTests {
         try (var server = TestServer.start(); NodeWatch watch = server.client().nodes().selector("zone=x").watch()) {
             equal(watch.next(), new NodeWatch.State(List.of(), true));
             server.client().heartbeat("elsewhere").start();
-            Process node = start(tenure(server.endpoint(), "heartbeat", "b", "--label", "zone=x", "--duration", "2s"));
+            Process node = start(
+                    tenure(server.endpoint(), "heartbeat", "b", "--label", "zone=x", "--duration", "2s", "-o", "name"));
             await(watch, Condition.READY);
+            // A watch can see a grant before its holder does. A replica releases a grant that it cannot deliver, so a
+            // node that is killed before it reports READY can end as LEFT.
+            equal(node.inputReader().lines().anyMatch("READY"::equals), true);
             node.destroyForcibly();
             Node gone = await(watch, Condition.UNKNOWN);
             equal(List.of(gone.name(), gone.holder(), gone.unknownSince().isPresent()), List.of("b", "b", true));
