@@ -19,7 +19,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: guard
-          image: registry.example.com/tenure:0.1.6
+          image: registry.example.com/tenure:0.2.0
           command: [tenure, guard]
           # This makes it a sidecar: it starts before the application, and stops after it.
           restartPolicy: Always
@@ -42,7 +42,7 @@ spec:
       containers:
         # Replace the image and the command with your application's.
         - name: app
-          image: registry.example.com/tenure:0.1.6
+          image: registry.example.com/tenure:0.2.0
           command: [tenure, elect, main]
           env: *environment
           volumeMounts: *mounts

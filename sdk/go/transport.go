@@ -25,7 +25,7 @@ const (
 )
 
 // userAgent has the version, without which a replica does not shed the streams of an SDK.
-const userAgent = "tenure-go/0.1.6"
+const userAgent = "tenure-go/0.2.0"
 
 const unreachable = "no replica serves a call"
 

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.tenure</groupId>
   <artifactId>tenure-client</artifactId>
-  <version>0.1.6</version>
+  <version>0.2.0</version>
   <description>Leases, elections and watches of the Tenure lease service</description>
   <licenses>
     <license>

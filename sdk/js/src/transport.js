@@ -35,7 +35,7 @@ const WRONG_SETTING_TIMEOUT_MS = 1000;
 const PREPARE_DELAY_MS = 1000;
 
 /** A replica sheds the streams of an SDK only if it names its version. */
-const USER_AGENT = 'tenure-js/0.1.6';
+const USER_AGENT = 'tenure-js/0.2.0';
 
 /** The errors that a wrong setting has caused, each with its endpoint. */
 const misconfigured = new WeakMap();

@@ -24,7 +24,7 @@ MAX_IDLE = 16
 MAX_MESSAGE_BYTES = 128 << 20
 READ_BYTES = 1 << 16
 # A replica sheds the streams of an SDK only if it names its version.
-USER_AGENT = "tenure-python/0.1.6"
+USER_AGENT = "tenure-python/0.2.0"
 
 
 class Connection(NamedTuple):

@@ -16,7 +16,7 @@ final class Transport {
     /** The threads of all clients. The common pool is not used, because the work of the program could fill it. */
     static final Executor THREADS = Executors.newCachedThreadPool(Transport::daemon);
     /** A replica sheds the streams of an SDK only if it names its version. */
-    static final String USER_AGENT = "tenure-java/0.1.6";
+    static final String USER_AGENT = "tenure-java/0.2.0";
 
     final long timeout;
     /** The files for TLS, or null if no URL uses it. */
