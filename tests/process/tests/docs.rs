@@ -9,12 +9,12 @@ use std::{
 
 use tenure_tests::binaries::repository;
 
-/// Finds the files below `folder`, except those of tools.
+/// Finds the files below `folder`, except those of tools and the record of a release's docs.
 fn files(folder: &Path, extension: &str, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("is a folder") {
         let path = entry.expect("is readable").path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if path.is_dir() && name != "target" && !name.starts_with('.') {
+        if path.is_dir() && name != "target" && !name.starts_with('.') && !path.ends_with("documented/record") {
             files(&path, extension, found);
         } else if path.extension().is_some_and(|is| is == extension) {
             found.push(path);

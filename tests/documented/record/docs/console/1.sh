@@ -1,0 +1,1 @@
+tenured dev

@@ -1,0 +1,1 @@
+PYTHONPATH=stubs python docs/examples/grpcio/holder.py

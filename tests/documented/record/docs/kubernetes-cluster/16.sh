@@ -1,0 +1,2 @@
+export KUBECONFIG=/etc/kubernetes/admin.conf
+tenure kubernetes disconnect

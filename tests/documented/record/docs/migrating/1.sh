@@ -1,0 +1,1 @@
+tenure exec deploy -- ./deploy.sh
