@@ -31,7 +31,7 @@ VARYING = [
     r"\d{16}",
     r"(?<=pid )\d+",
     r"(?<=replica )[123]",
-    r'"(requestId|raftLeader|raftLeaderAddress)": "[^"]+"',
+    r'"(requestId|raftLeaderAddress)": "[^"]+"',
 ]
 
 
@@ -53,10 +53,11 @@ def comparable(output, names):
 
 
 class Shell:
-    def __init__(self, folder):
+    def __init__(self, folder, prefix=(), **options):
         self.output = Path(folder) / "output"
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-        self.process = subprocess.Popen(["bash", "-o", "pipefail"], text=True, start_new_session=True, **pipes)
+        command = [*prefix, "bash", "-o", "pipefail"]
+        self.process = subprocess.Popen(command, text=True, start_new_session=True, **pipes, **options)
 
     def run(self, command, timeout):
         """Returns the exit code and the output."""
