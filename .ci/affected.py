@@ -14,22 +14,23 @@ from pathlib import Path
 ALL = "all"
 OWN_SDK_TESTS = "sdk-python sdk-go sdk-js sdk-java"
 # These steps use every SDK.
-SDK_USERS = "sdks elections election-faults guard released old-tests site guides compose chaos timed"
+SDK_USERS = "sdks elections election-faults guard documented site guides compose chaos timed"
 SIMULATION = "simulation safety-bugs campaign bugs"
 # These steps use the harness in tests/process.
-PROCESS_TESTS = "test old-tests stored-data storage abuse bench kube kube-rs chaos operations upgrades tools timed"
+PROCESS_TESTS = "test stored-data storage abuse bench kube kube-rs chaos operations upgrades tools timed"
 # These steps use the fixtures in sdk-tests.
-FIXTURE_USERS = f"{OWN_SDK_TESTS} {SDK_USERS} web postgresql patroni kubernetes chart old-runners"
+FIXTURE_USERS = f"{OWN_SDK_TESTS} {SDK_USERS} web postgresql patroni kubernetes chart"
 # These steps compile or run `tenure` and `tenured`.
 PROGRAMS = (
-    f"{PROCESS_TESTS} {FIXTURE_USERS} packages macos tutorial old-cli runbook install fuzz readme release crates image"
+    f"{PROCESS_TESTS} {FIXTURE_USERS} packages tutorial runbook install fuzz readme release crates image"
     " example compose-upgrade downloads"
 )
 
 # The first rule that matches a path names its steps. A `*` also matches slashes. A path without a rule selects all.
 RULES = {
     # Tests read the prose or the tables of these pages. For other pages, see EXAMPLES.
-    "docs/errors.md": "site test released",
+    "CHANGELOG.md": "site documented",
+    "docs/errors.md": "site test",
     "docs/grpc.md": "site guides stubs",
     "docs/cli.md": "site test",
     "docs/contributing/abuse.md": "site abuse",
@@ -48,7 +49,7 @@ RULES = {
     "*Cargo.toml Cargo.lock": ALL,
     "lease/tests/*": "test safety-bugs bugs fuzz",
     "kube/tests/* lease/examples/*": "test",
-    "client/examples/*": "test old-tests tools timed tutorial compose site guides",
+    "client/examples/*": "test tools timed tutorial compose site guides",
     "client/driver/* client/build-driver.sh": "sdks elections election-faults guard compose timed",
     "examples/service/*": "example compose",
     "proto/*": f"{PROGRAMS} {SIMULATION} protos stubs",
@@ -66,21 +67,21 @@ RULES = {
     "sdk-tests/behave.py sdk-tests/behaviour/scenes/* sdk-tests/standby.py": "sdks",
     "sdk-tests/election* sdk-tests/silent_node.py": "elections election-faults guard upgrades timed",
     "sdk-tests/short_leases.py": "timed",
-    "sdk-tests/ending* sdk-tests/guard*": "elections guard upgrades",
+    "sdk-tests/ending* sdk-tests/guard*": "elections guard",
     "sdk-tests/proxies.py": "elections election-faults web guides",
-    "sdk-tests/*.json": f"test {OWN_SDK_TESTS} old-tests",
+    "sdk-tests/*.json": f"test {OWN_SDK_TESTS}",
     "sdk-tests/*": FIXTURE_USERS,
     "packaging/monitoring/*": "operations runbook install",
     "packaging/patroni/*": "postgresql patroni",
     "packaging/kubernetes/*": "chart",
-    "packaging/helm/*": "install site released chart",
+    "packaging/helm/*": "test install site documented chart",
     "packaging/deb/* packaging/systemd/*": "install runbook downloads",
-    "cluster-configs/*": "test compose compose-upgrade tutorial site released downloads",
+    "cluster-configs/*": "test compose compose-upgrade tutorial site downloads",
     "Dockerfile .dockerignore docker-compose.yml": "compose compose-upgrade tutorial install image",
     "tests/checker/* tests/users/*": f"{PROCESS_TESTS} {SIMULATION} fuzz",
     "tests/process/tests/cli/*": "test tools timed upgrades",
     "tests/process/tests/cluster/* tests/grpc_by_reflection.py": "test tools timed",
-    "tests/process/tests/sdk/*": "test tools timed old-tests",
+    "tests/process/tests/sdk/*": "test tools timed",
     "tests/process/tests/operations/*": "operations stored-data tools timed upgrades",
     "tests/process/src/slow_disk.c": f"{PROCESS_TESTS} elections election-faults",
     "tests/process/* tests/launch/*": f"{PROCESS_TESTS} patroni compose-upgrade chart",
@@ -91,11 +92,11 @@ RULES = {
     "tests/table/*": "table",
     "tests/generated/*": "test",
     "tests/data/*": "stored-data postgresql",
-    "tests/released/*": "released old-tests old-cli old-runners chart",
+    "tests/documented/*": "documented",
     "tests/docker/*": "compose compose-upgrade tutorial runbook install image",
-    "tests/tutorial/*": "tutorial guides downloads",
+    "tests/tutorial/*": "tutorial guides downloads documented",
     "tests/downloads.sh .ci/release": "downloads",
-    "tests/web/requirements.txt tests/web/test.sh": "web site guides stubs election-faults compose",
+    "tests/web/requirements.txt tests/web/test.sh": "web site guides stubs election-faults compose documented",
     "tests/web/*": "web site guides",
     "tests/postgresql/*": "postgresql patroni",
     "tests/kubernetes/pods/* tests/kubernetes/chart.sh": "chart",
@@ -127,10 +128,10 @@ EXAMPLES = {
     "docs/operations/install.md docs/operations/certificates.md docs/operations/upgrade.md": "runbook install",
     "docs/operations/helm.md": "runbook chart",
     "docs/operations/*": "runbook",
-    "sdk/python/*": "sdk-python old-tests",
-    "sdk/go/*": "sdk-go old-tests",
-    "sdk/js/*": "sdk-js old-tests",
-    "sdk/java/*": "sdk-java old-tests",
+    "sdk/python/*": "sdk-python",
+    "sdk/go/*": "sdk-go",
+    "sdk/js/*": "sdk-js",
+    "sdk/java/*": "sdk-java",
 }
 
 

@@ -17,21 +17,19 @@ format      | early   | python3                          | the formatting of Rus
 ci-test     | early   | python3 git                      | the selection of steps, the cache, and what builds contain and share
 test        | first   |                                  | cargo test: the crates of the product, the checker, and real clusters
 docs        | first   |                                  | the part of cargo test that checks the links and the Rust code of pages
-protos      | source  | venv                             | the linter of the protos
+protos      | source  | venv git                         | the linter of the protos, and their compatibility with the latest release
 licences    | source  |                                  | the licences, bans and sources of dependencies
 lint        | source  | venv git                         | linters and type checkers on new files of the other languages
 advisories  | source  | git                              | no dependency has a known vulnerability
 workflows   | source  |                                  | the hosted workflows are valid, and run every step
 lint-test   | source  | venv git                         | each linter and type checker finds a mistake on purpose
 packages    | source  |                                  | the crates can be packaged
-macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
 stubs       | source  | venv javac g++                   | stubs for Java, C++ and Python compile, as the gRPC guide generates them
 sdk-python  | side    | venv ip                          | the SDK for Python
 web         | side    | venv chromium nginx haproxy curl jq ip openssl | the HTTP API, the console in a browser, and the proxies
 site        | side    | venv chromium git javac ip       | the manual as a site: links, references, and search in a browser
 guides      | side    | venv git jq ip nginx             | the programs of the manual, and the commands of the gRPC guide
-old-tests   | side    | venv git javac ip                | the SDK tests and examples of each release pass with this build
-released    | side    | venv javac node ip               | everything that a release offers to programs is still there
+documented  | side    | venv javac ip curl jq patch ps   | the programs, commands and files that the docs of the latest release show
 tutorial    | side    | python3 strip git ip jq ps       | the commands of the quick start, the tutorial and the README
 compose     | side    | venv chromium strip git curl javac node | the composed cluster, in Docker, with every kind of client
 sdk-java    | side    | python3 javac ip                 | the SDK for Java
@@ -54,10 +52,8 @@ kubernetes  | wait    | venv haproxy ip nft              | a real control plane 
 chart       | wait    | python3 git                      | the Helm chart on real pods, with leaders and standbys running throughout
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
 operations  | wait    | faketime openssl promtool        | backups, recoveries and monitoring
-upgrades    | wait    | venv git javac node              | upgrades under load, from the real server of each release
-compose-upgrade | wait | python3 strip git curl        | the Compose cluster of a release keeps its leases when its checkout is updated
-old-cli     | wait    | python3 git faketime ps          | the tests of cron, shards and exec of each release pass with this build
-old-runners | wait    | python3 git                      | real runners and workers of the releases work beside those of this build
+upgrades    | wait    | venv git javac node              | upgrades under load, from the real server of the latest release
+compose-upgrade | wait | python3 strip git curl        | the Compose cluster of the latest release keeps its leases when its checkout is updated
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the ignored tests that take long or need a tool or a privilege
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
 install     | wait    | strip                            | the unit, the Debian package, the chart and the maintenance of a cluster, in Docker
@@ -79,8 +75,8 @@ image       | last    |                                  | the Dockerfile compil
 
 # The steps of a run without arguments. The others are the long steps. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
-GATE_STEPS="format test lint protos packages licences workflows ci-test sdk-python released tutorial sdk-java sdk-go \
-sdk-js example elections stored-data simulation safety-bugs clippy"
+GATE_STEPS="format test lint protos packages licences workflows ci-test sdk-python documented tutorial sdk-java \
+sdk-go sdk-js example elections stored-data simulation safety-bugs clippy"
 # The number of steps of the lane `side` that run at once.
 # shellcheck disable=SC2034 # .ci/run reads it.
 SIDE_BY_SIDE=2
@@ -192,6 +188,9 @@ step_protos() {
     python3 -m venv "$target/tools"
     "$target/tools/bin/pip" install --quiet --disable-pip-version-check buf-bin==1.75.0
     "$target/tools/bin/buf" lint proto
+    rm -rf "$logs/released-protos" && mkdir "$logs/released-protos"
+    git archive "$(tail -n 1 tests/releases | cut -d ' ' -f 1):proto" | tar -x -C "$logs/released-protos"
+    "$target/tools/bin/buf" breaking proto --against "$logs/released-protos"
 }
 
 step_packages() {
@@ -226,24 +225,11 @@ step_ci_test() { timeout 900 python3 -B -m unittest discover --start-directory t
 step_lint() { .ci/lint; }
 step_lint_test() { .ci/lint-test; }
 
-# Rust comes from conda-forge, which has its library for macOS, and zig compiles the parts in C. Nothing is linked,
-# because that needs the frameworks of Apple. conda-forge is behind rust-toolchain.toml: raise its version when you can.
-step_macos() {
-    local tools=$target/tools-zig
-    from_conda_forge rust=1.96 rust-std-aarch64-apple-darwin=1.96
-    python3 -m venv "$tools"
-    "$tools/bin/pip" install --quiet --disable-pip-version-check ziglang==0.15.2
-    ZIG=$(echo "$tools"/lib/python*/site-packages/ziglang/zig) ZIG_GLOBAL_CACHE_DIR=$tools/cache \
-        CC_aarch64_apple_darwin=$PWD/.ci/cc-for-macos AR_aarch64_apple_darwin="$PWD/.ci/cc-for-macos ar" \
-        RUSTFLAGS="-D warnings" CARGO_PROFILE_DEV_OPT_LEVEL=0 \
-        cargo check --quiet --locked --ignore-rust-version --target aarch64-apple-darwin --target-dir "$target/macos" \
-        -p tenure-server -p tenure-cli -p tenure-client
+step_documented() {
+    need_grpcurl
+    need_helm
+    timeout 900 tests/documented/test.sh
 }
-
-step_released() { timeout 900 tests/released/programs.sh; }
-step_old_tests() { timeout 900 tests/released/tests.sh; }
-step_old_cli() { timeout 3000 tests/released/commands.sh; }
-step_old_runners() { timeout 3000 tests/released/runners.sh; }
 
 step_tools() {
     local name outcome=0
@@ -254,11 +240,10 @@ step_tools() {
 }
 
 step_upgrades() {
-    local name outcome=0
-    "$optimised/previous-release" --all
+    local name server outcome=0
+    server=$("$optimised/previous-release")
     for name in cli operations; do built "$name" --ignored ::older_release || outcome=1; done
-    timeout 900 sdk-tests/endings.py --old-replica "$("$optimised/previous-release")" old-replica || outcome=1
-    timeout 900 sdk-tests/guard.py --old-replica "$("$optimised/previous-release")" old-replica || outcome=1
+    timeout 900 sdk-tests/elections.py --tenured "$server" shutdown pause || outcome=1
     return "$outcome"
 }
 
@@ -322,6 +307,7 @@ step_install() {
 }
 
 need_grpcurl() { from_conda_forge grpcurl=1.9.3; }
+need_helm() { from_conda_forge kubernetes-helm=4.2.0; }
 
 # Debian has only the first Compose, which lacks `up --wait` and `cp`.
 need_compose() { docker compose version >/dev/null 2>&1 || from_conda_forge docker-compose=2.40.1; }
@@ -348,11 +334,10 @@ step_compose() {
 }
 
 step_compose_upgrade() {
-    local servers
+    local server
     need_compose
-    "$optimised/previous-release" --all >"$logs/released-servers"
-    mapfile -t servers <"$logs/released-servers"
-    timeout 1800 bash tests/docker/compose-upgrade-test.sh "${servers[@]}"
+    server=$("$optimised/previous-release")
+    timeout 1800 bash tests/docker/compose-upgrade-test.sh "$server"
 }
 
 step_tutorial() {

@@ -1,4 +1,4 @@
-# `buf lint proto` in .ci/run and `buf breaking` in tests/released/programs.sh read this file.
+# The step protos of .ci/run runs `buf lint`, and `buf breaking` against the latest release.
 version: v2
 modules:
   - path: proto
@@ -24,9 +24,12 @@ breaking:
   use:
     # What is on disk and on the wire keeps its meaning, and JSON keeps its names.
     - WIRE_JSON
-    # Code that is generated anew keeps its names, so no message, field or call may go.
-    - PACKAGE
+    # Generated code keeps its names and its files.
+    - FILE
+  except:
+    # A field may go. WIRE_JSON then requires that its number and its name are reserved.
+    - FIELD_NO_DELETE
   ignore_only:
-    # Refusal has the fields 1 to 3 of the first release, with their meaning there. The second release reserves them.
-    RESERVED_MESSAGE_NO_DELETE:
-      - proto/tenure/peer/v1/log.proto
+    # No program has generated code for these messages, so one may go with the last field that uses it.
+    MESSAGE_NO_DELETE:
+      - proto/tenure/peer

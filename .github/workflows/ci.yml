@@ -1,4 +1,5 @@
-# The jobs only call .ci/run, so each can be repeated on any machine. The step workflows checks that no step is missing.
+# The jobs for Linux only call .ci/run, so each can be repeated on any machine. The step workflows checks that no step
+# is missing.
 name: CI
 
 on:
@@ -35,9 +36,8 @@ jobs:
           - steps: test docs readme
           - steps: release crates
           - steps: downloads
-          - steps: format protos packages licences lint lint-test ci-test workflows macos clippy rustdoc
-          - steps: released old-tests stored-data operations upgrades timed
-          - steps: old-cli old-runners
+          - steps: format protos packages licences lint lint-test ci-test workflows clippy rustdoc
+          - steps: documented stored-data operations upgrades timed
           - steps: sdk-python sdk-go sdk-js sdk-java sdks elections example web site guides fuzz
           - steps: election-faults stubs
           - steps: guard
@@ -46,9 +46,9 @@ jobs:
           - steps: chart
           - steps: postgresql patroni
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
-          # The guards take the releases from the history.
+          # Tests take the latest release from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
@@ -70,9 +70,23 @@ jobs:
           - steps: compose-upgrade
           - steps: image
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo -E env "PATH=$PATH" .ci/run ${{ matrix.steps }}
+
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      # This installs the version of rust-toolchain.toml.
+      - run: rustup toolchain install
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo build --locked -p tenure-server -p tenure-cli -p tenure-client
+        env:
+          RUSTFLAGS: -D warnings

@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
-# Starts the Compose cluster of a release, updates its checkout, and restarts it with and without a rebuild. Existing
-# containers read their configuration from the checkout, so today's files meet old images and old volumes.
+# Starts the Compose cluster of the latest release, updates its checkout, and restarts it with and without a rebuild.
+# Existing containers read their configuration from the checkout, so today's files meet the old image and old volumes.
 #
-#     [TENURE_BIN_DIR=target/debug] compose-upgrade-test.sh TENURED...
+#     [TENURE_BIN_DIR=target/debug] compose-upgrade-test.sh TENURED
 #
-# The arguments are the paths that `previous-release --all` prints. The test uses the latest release and 0.1.3.
+# The argument is the path that `previous-release` prints.
 set -euo pipefail
 
-servers=$(realpath "${@:?pass the paths that previous-release --all prints}")
-# The real Rust image would compile each release.
+server=$(realpath "${1:?pass the path that previous-release prints}")
+# The real Rust image would compile the release.
 unset TENURE_DOCKER_PULL
 # shellcheck source=tests/docker/compose.sh
 . "$(dirname "$0")/compose.sh"
 
-# The last release whose volumes have no tokens file.
-WITHOUT_TOKENS=013f01d
+release=$(tail -n 1 tests/releases | cut -c -7)
+released_image=$RUST_IMAGE-$release
 DEPLOYMENT_FILES=(Dockerfile .dockerignore docker-compose.yml cluster-configs)
 REPLICAS=(tenure-1 tenure-2 tenure-3)
 checkout=$scratch/checkout
@@ -22,7 +22,6 @@ export COMPOSE_FILE=$checkout/docker-compose.yml
 
 compose() { must "docker compose $*" timeout 600 docker compose "$@"; }
 container() { echo "$COMPOSE_PROJECT_NAME-$1-1"; }
-has_logged() { docker logs "$(container "$1")" 2>&1 | grep -F "$2"; }
 
 # through REPLICA ARGUMENT... calls one replica with the certificate that the release has issued.
 through() {
@@ -49,8 +48,7 @@ start_release_and_pull() {
     compose up --wait
     rm -rf "$scratch/certificates"
     compose cp tenure-1:/certificates "$scratch/certificates"
-    token=$(through tenure-1 acquire kept --holder tester --duration 1h -o json |
-        python3 -c 'import json, sys; print(json.load(sys.stdin)["token"])')
+    token=$(through tenure-1 acquire kept --holder tester --duration 1h)
     tar -c "${DEPLOYMENT_FILES[@]}" | replace_checkout
     # This stands for changed sources, so that the next build cannot come from the cache.
     echo "$token" >"$checkout/sources"
@@ -85,11 +83,6 @@ rebuild() {
 
 restart_then_rebuild() {
     compose restart
-    if [ "$release" = "$WITHOUT_TOKENS" ]; then
-        # This server cannot wait for the file, so it needs the remedy from the upgrade guide.
-        within 60 "$release does not report the missing file" has_logged tenure-1 "cannot read /certificates/tokens"
-        compose run --rm certificates </dev/null
-    fi
     assert_serving "$released_image" "${REPLICAS[@]}"
     assert_console_accepts_token
     say "$release: the lease survives a restart with the old image"
@@ -111,10 +104,6 @@ rolling_upgrade() {
         compose up --detach --no-deps "$replica"
         assert_serving "$RUST_IMAGE" "$replica"
     done
-    if [ "$release" = "$WITHOUT_TOKENS" ]; then
-        must "tenure-1 does not warn of the missing file" has_logged tenure-1 /certificates/tokens.toml
-        compose run --rm certificates </dev/null
-    fi
     assert_console_accepts_token
     assert_user admin docker compose exec -T tenure-1 tenure
     compose run --rm certificates </dev/null
@@ -122,16 +111,10 @@ rolling_upgrade() {
     say "$release: the lease survives a rolling upgrade"
 }
 
-for release in "$(tail -n 1 tests/releases | cut -c -7)" "$WITHOUT_TOKENS"; do
-    server=$(grep -F "/tenured-$release/" <<<"$servers") || fail "no argument is the server of $release"
-    released_image=$RUST_IMAGE-$release
-    profile=release
-    [ "$release" != "$WITHOUT_TOKENS" ] || profile=dist
-    make_rust_stand_in "$released_image" "$server" "$profile"
-    for scenario in restart_then_rebuild rolling_upgrade; do
-        start_release_and_pull
-        "$scenario"
-        compose down --volumes
-    done
+make_rust_stand_in "$released_image" "$server"
+for scenario in restart_then_rebuild rolling_upgrade; do
+    start_release_and_pull
+    "$scenario"
+    compose down --volumes
 done
-echo "4 passed, 0 failed"
+echo "2 passed, 0 failed"

@@ -33,7 +33,7 @@ need_compose_plugin() {
     must "Compose 2 or later is missing: install it, or use .ci/run" docker compose version
 }
 
-# make_rust_stand_in TAG TENURED PROFILE makes an image whose cargo hands out this server, and accepts only this profile.
+# make_rust_stand_in TAG TENURED makes an image whose cargo hands out this server, and accepts only the release profile.
 make_rust_stand_in() {
     local folder
     folder=$(mktemp -d -p "$scratch")
@@ -46,8 +46,8 @@ make_rust_stand_in() {
     cat >"$folder/cargo" <<CARGO
 #!/bin/sh
 case "\$*" in
-"build --profile $3 "*) echo "Compiling Tenure" && mkdir -p target/$3 && cp /prebuilt/* target/$3 ;;
-*) echo "Compose must build with the profile $3, and not with: cargo \$*" && exit 1 ;;
+"build --profile release "*) echo "Compiling Tenure" && mkdir -p target/release && cp /prebuilt/* target/release ;;
+*) echo "Compose must build with the profile release, and not with: cargo \$*" && exit 1 ;;
 esac
 CARGO
     chmod +x "$folder/cargo"
@@ -103,7 +103,7 @@ PYTHON
 need_docker
 need_compose_plugin
 need_programs
-[ "${TENURE_DOCKER_PULL:-}" = 1 ] || make_rust_stand_in "$rust_stand_in" "$TENURE_BIN_DIR/tenured" release
+[ "${TENURE_DOCKER_PULL:-}" = 1 ] || make_rust_stand_in "$rust_stand_in" "$TENURE_BIN_DIR/tenured"
 PORT_PREFIX=$(free_port_prefix)
 export PORT_PREFIX TENURE_BIN_DIR
 for node in 1 2 3; do

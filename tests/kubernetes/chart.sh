@@ -22,7 +22,7 @@ run | scenes | image | down | -h | --help) ;;
     install_programs cc containerd git ip iptables ps runc strip
     sdk-tests/need-packages.sh containernetworking-plugins python3
     need_kubernetes
-    from_conda_forge kubernetes-helm=4.2.0
+    need_helm
     from_conda_forge coredns=1.8.4
     ;;
 esac

@@ -17,7 +17,7 @@ PROGRAMS = ("tenure", "tenured")
 REPOSITORY = "lab.invalid/tenure"
 MANUAL_REPOSITORY = "registry.example.com/tenure"
 
-PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.1.5", "4de87a1"
+PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.1.6", "72014b4"
 PREVIOUS = HOME / "previous"
 PREVIOUS_BIN = PREVIOUS / "bin"
 PREVIOUS_CHART = PREVIOUS / CHART_PATH

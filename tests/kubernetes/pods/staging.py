@@ -22,12 +22,6 @@ from pods.layout import (
 from pods.sandbox import outside
 
 TOOLS = "coredns etcd helm kubeadm kubectl kubelet kube-apiserver kube-controller-manager kube-proxy kube-scheduler"
-BUILD_PREVIOUS_CLI = f"""
-from old_builds import releases
-build = next(it for it in releases() if it.name == "{PREVIOUS_COMMIT}")
-build.build()
-print(build.folder / "tenure")
-"""
 
 
 def tools() -> None:
@@ -59,26 +53,17 @@ def current_programs() -> None:
 
 def previous_release() -> None:
     """Copies the chart and the programs of the previous release, which are built unless they are cached or given."""
-    given = os.environ.get("TENURE_PREVIOUS_BIN_DIR")
-    for program in [Path(given, name) for name in PROGRAMS] if given else _build_previous():
-        _install(program, PREVIOUS_BIN)
+    folder = Path(os.environ.get("TENURE_PREVIOUS_BIN_DIR") or _build_previous())
+    for name in PROGRAMS:
+        _install(folder / name, PREVIOUS_BIN)
     archive = outside(PREVIOUS / "chart.tar")
     run("git", "-C", PROJECT, "archive", "--output", archive, PREVIOUS_COMMIT, CHART_PATH)
     run("tar", "-C", archive.parent, "-xf", archive)
 
 
-def _build_previous() -> list[Path]:
-    def lines(*command: str | Path) -> list[str]:
-        folder = PROJECT / "tests/released/programs"
-        return subprocess.check_output(command, cwd=folder, text=True, timeout=3600).splitlines()
-
+def _build_previous() -> Path:
     print(f"Building the programs of {PREVIOUS_COMMIT}, unless they are cached.")
-    releases = [line[:7] for line in (PROJECT / "tests/releases").read_text().splitlines() if line[:1].isalnum()]
-    if releases[-1] == PREVIOUS_COMMIT:
-        server = lines(_built("previous-release"))[-1]
-    else:
-        server = lines(_built("previous-release"), "--all")[releases.index(PREVIOUS_COMMIT)]
-    return [Path(server), Path(lines(sys.executable, "-Bc", BUILD_PREVIOUS_CLI)[-1])]
+    return Path(subprocess.check_output([_built("previous-release")], text=True, timeout=3600).strip()).parent
 
 
 def _built(name: str) -> Path:

@@ -5,10 +5,10 @@ use std::fs;
 use anyhow::{Context as _, ensure};
 use tenure_tests::{Cluster, Settings, api, replica::Replica, wait::eventually};
 
-use super::{
-    parsers::{BELONGS_TO, IS_PREPARED},
-    printed,
-};
+use super::printed;
+
+const BELONGS_TO: &str = r#"grep -qs "\"cluster_id\": \"$1\"" "$data/identity.json""#;
+const IS_PREPARED: &str = r#"[ -e "$data/restored.backup" ] || [ -e "$data/restored.pending" ]"#;
 
 /// Fails unless the chart sees these facts about the data directory: `any` if it belongs to a cluster, `named` if
 /// that cluster has this id, and `prepared` if a restore or recovery has prepared it.

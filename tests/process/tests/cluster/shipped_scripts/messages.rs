@@ -5,11 +5,12 @@ use std::fs;
 use rustix::process::Signal;
 use tenure_tests::{Cluster, Settings, wait::eventually};
 
-use super::{
-    ensure_matches,
-    parsers::{NOT_SILENT, REMOVED_MEMBER, REPLACED_VOLUME, REQUIRES_TLS},
-    printed, security_section,
-};
+use super::{ensure_matches, printed, security_section};
+
+const NOT_SILENT: &str = r#"'' | *"is not ready"* | *"cannot resolve"* | *refused*"#;
+const REPLACED_VOLUME: &str = r#"*"is a member with another data directory"*"#;
+const REMOVED_MEMBER: &str = r#"*"is that of a removed member"*"#;
+const REQUIRES_TLS: &str = "grep 'requires TLS'";
 
 #[tokio::test]
 async fn health_tells_a_silent_replica_from_all_others() -> anyhow::Result<()> {

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::ensure;
 use tenure_tests::{Cluster, Settings, binaries};
 
-use super::{ensure_matches, parsers::MISSING_FILE, security_section, shell};
+use super::{security_section, shell};
 
 /// Configuration that follows a valid `[security]` section. Each entry names one file that is missing.
 const SETTINGS: [&str; 16] = [
@@ -43,21 +43,9 @@ async fn any_missing_file_is_a_warning_only_where_it_may_arrive_later() -> anyho
     let missing = format!("{:?}", dir.join("later/file"));
     for setting in SETTINGS {
         fs::write(config, format!("{valid}{}\n", setting.replace("MISSING", &missing)))?;
-        let stored_pattern = MISSING_FILE.replace("$directory", "/later/");
-        ensure_matches(dir, "tenured check-config --config node-1.toml", &stored_pattern).await?;
         let output = shell(dir, &upgrade_check("/later/")?).await?.exited(0)?;
         ensure!(output.out.starts_with("Warning"), "{setting}: {output:?}");
         shell(dir, &upgrade_check("/elsewhere/")?).await?.exited(1)?;
     }
     cluster.passed()
-}
-
-#[tokio::test]
-async fn missing_tokens_file_is_a_warning_with_the_image_of_0_1_5() -> anyhow::Result<()> {
-    let error = "tenured: security.client: cannot read /later/tokens.toml: it does not exist; create it, or correct \
-                 the key `tokens`";
-    let old_image = format!("tenured() {{ echo '{error}' >&2; return 1; }}\n");
-    let dir = binaries::scratch();
-    shell(&dir, &(old_image.clone() + &upgrade_check("/later/")?)).await?.exited(0)?;
-    shell(&dir, &(old_image + &upgrade_check("/elsewhere/")?)).await?.exited(1).map(drop)
 }

@@ -1,12 +1,12 @@
 //! The messages, tables and file names that shipped scripts parse, checked against the real programs.
 //!
-//! `parsers.rs` has the code with which the scripts parse them, and the other files run that code.
+//! The constants have the code with which the scripts parse them. Helm runs the previous release's scripts again at a
+//! rollback, so when a script changes, keep testing its old code until the next release.
 
 mod compose;
 mod data_files;
 mod messages;
 mod missing_files;
-mod parsers;
 mod tables;
 
 use std::path::Path;

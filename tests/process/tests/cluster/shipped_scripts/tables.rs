@@ -3,10 +3,12 @@
 use anyhow::{Context as _, ensure};
 use tenure_tests::{Cluster, Settings, wait::eventually};
 
-use super::{
-    parsers::{CLUSTER_ID, HEALTHY_ROW, MEMBER_ROWS, STATUS_COLUMNS},
-    printed,
-};
+use super::printed;
+
+const MEMBER_ROWS: &str = "grep '^[0-9][0-9]*  *[VL]'";
+const STATUS_COLUMNS: &str = "read -r id _ _ _ _ _ peer";
+const HEALTHY_ROW: &str = r#"grep -q "^$id  *[A-Z]*  *yes""#;
+const CLUSTER_ID: &str = r#"read -r _ id _ && [ "$id" != -, ] && echo "${id%,}""#;
 
 /// Returns the command that prints a table as replica 1 knows it.
 fn table(cluster: &Cluster, command: &str) -> String {
