@@ -19,13 +19,16 @@ Report = Callable[[str, object], None]
 
 
 def with_python(name: str, role: str, report: Report) -> None:
-    def lead(lease: tenure.Lease) -> None:
-        report("ELECTED", lease.token)
-        lease.lost.wait()
-        report("LOST", lease.lost_reason)
+    shutdown = threading.Event()
+
+    def lead(term: tenure.Term) -> None:
+        report("ELECTED", term.token)
+        term.cancelled.wait()
+        report("LOST", term.cancel_reason)
+        shutdown.set()
 
     with tenure.Client() as client:
-        client.election(name, holder=role, duration=DURATION).run(lead, campaign_again=False)
+        client.election(name, holder=role, duration=DURATION).run_until(shutdown, lead)
 
 
 def with_cli(name: str, role: str, report: Report) -> None:
