@@ -14,7 +14,9 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'tenure_ready{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_is_voter{job="tenure-faulty"}', values: 1x40 }
       - { series: 'tenure_ready{job="tenure-sound"}', values: 1x40 }
+      - { series: 'tenure_is_voter{job="tenure-sound"}', values: 1x40 }
       - { series: 'tenure_voters{job="tenure-faulty"}', values: 3x40 }
       - { series: 'tenure_voters{job="tenure-sound"}', values: 1x40 }
     promql_expr_test:
@@ -295,12 +297,15 @@ tests:
     input_series:
       - { series: 'up{job="tenure-faulty",instance="1"}', values: 1x9 0x9 1x20 }
       - { series: 'tenure_ready{job="tenure-faulty",instance="1"}', values: 1x9 stale _x9 1x20 }
+      - { series: 'tenure_is_voter{job="tenure-faulty",instance="1"}', values: 1x9 stale _x9 1x20 }
       - { series: 'tenure_voters{job="tenure-faulty",instance="1"}', values: 3x9 stale _x9 3x20 }
       - { series: 'up{job="tenure-faulty",instance="2"}', values: 1x9 0x9 1x20 }
       - { series: 'tenure_ready{job="tenure-faulty",instance="2"}', values: 1x9 stale _x9 1x20 }
+      - { series: 'tenure_is_voter{job="tenure-faulty",instance="2"}', values: 1x9 stale _x9 1x20 }
       - { series: 'tenure_voters{job="tenure-faulty",instance="2"}', values: 3x9 stale _x9 3x20 }
       - { series: 'up{job="tenure-faulty",instance="3"}', values: 1x9 0x9 1x20 }
       - { series: 'tenure_ready{job="tenure-faulty",instance="3"}', values: 1x9 stale _x9 1x20 }
+      - { series: 'tenure_is_voter{job="tenure-faulty",instance="3"}', values: 1x9 stale _x9 1x20 }
       - { series: 'tenure_voters{job="tenure-faulty",instance="3"}', values: 3x9 stale _x9 3x20 }
     promql_expr_test:
       - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
@@ -323,21 +328,27 @@ tests:
     input_series:
       - { series: 'up{job="tenure-faulty",instance="1"}', values: 1x9 stale }
       - { series: 'tenure_ready{job="tenure-faulty",instance="1"}', values: 1x9 stale }
+      - { series: 'tenure_is_voter{job="tenure-faulty",instance="1"}', values: 1x9 stale }
       - { series: 'tenure_voters{job="tenure-faulty",instance="1"}', values: 3x9 stale }
       - { series: 'up{job="tenure-faulty",instance="2"}', values: 1x9 stale }
       - { series: 'tenure_ready{job="tenure-faulty",instance="2"}', values: 1x9 stale }
+      - { series: 'tenure_is_voter{job="tenure-faulty",instance="2"}', values: 1x9 stale }
       - { series: 'tenure_voters{job="tenure-faulty",instance="2"}', values: 3x9 stale }
       - { series: 'up{job="tenure-faulty",instance="3"}', values: 1x9 stale }
       - { series: 'tenure_ready{job="tenure-faulty",instance="3"}', values: 1x9 stale }
+      - { series: 'tenure_is_voter{job="tenure-faulty",instance="3"}', values: 1x9 stale }
       - { series: 'tenure_voters{job="tenure-faulty",instance="3"}', values: 3x9 stale }
       - { series: 'up{job="tenure-short",instance="1"}', values: 1x40 }
       - { series: 'tenure_ready{job="tenure-short",instance="1"}', values: 1x40 }
+      - { series: 'tenure_is_voter{job="tenure-short",instance="1"}', values: 1x40 }
       - { series: 'tenure_voters{job="tenure-short",instance="1"}', values: 3x40 }
       - { series: 'up{job="tenure-short",instance="2"}', values: 1x40 }
       - { series: 'tenure_ready{job="tenure-short",instance="2"}', values: 1x40 }
+      - { series: 'tenure_is_voter{job="tenure-short",instance="2"}', values: 1x40 }
       - { series: 'tenure_voters{job="tenure-short",instance="2"}', values: 3x40 }
       - { series: 'up{job="tenure-short",instance="3"}', values: 1x9 stale }
       - { series: 'tenure_ready{job="tenure-short",instance="3"}', values: 1x9 stale }
+      - { series: 'tenure_is_voter{job="tenure-short",instance="3"}', values: 1x9 stale }
       - { series: 'tenure_voters{job="tenure-short",instance="3"}', values: 3x9 stale }
     promql_expr_test:
       - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
@@ -354,6 +365,7 @@ tests:
     input_series:
       - { series: 'up{job="tenure-faulty",instance="1"}', values: 1x9 stale }
       - { series: 'tenure_ready{job="tenure-faulty",instance="1"}', values: 1x9 stale }
+      - { series: 'tenure_is_voter{job="tenure-faulty",instance="1"}', values: 1x9 stale }
       - { series: 'tenure_voters{job="tenure-faulty",instance="1"}', values: 1x9 stale }
     promql_expr_test:
       - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
@@ -389,6 +401,7 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'tenure_ready{job="pods",instance="1"}', values: 1x40 }
+      - { series: 'tenure_is_voter{job="pods",instance="1"}', values: 1x40 }
       - { series: 'tenure_voters{job="pods",instance="1"}', values: 5 4 3 2 1x36 }
       - { series: 'tenure_voters{job="pods",instance="5"}', values: 5 stale }
     promql_expr_test:

@@ -172,9 +172,16 @@ test_networks() {
     make_network 4 1 2 3
     start_replicas 1 2 3
     await_pods 4 1 2 3
+    within 120 "the check refuses a whole cluster" run_job upgrade-check
+    # No replica of this build serves an older cluster version, so a wrapper changes the CLI's report.
+    mkdir "$scratch/old-cluster"
+    printf '#!/bin/sh\n"%s" "$@" | sed -E "s/(neededVersion.: *)[0-9]+/\\110/"\n' "$TENURE_BIN_DIR/tenure" |
+        install /dev/stdin "$scratch/old-cluster/tenure"
+    ln -s "$TENURE_BIN_DIR/tenured" "$scratch/old-cluster"
+    TENURE_BIN_DIR=$scratch/old-cluster must "the check passes cluster version 10" check_refuses "upgrade --finish"
     stop_replica 1
     within 120 "the check does not see the missing replica" check_refuses "The cluster stops if a healthy voter fails"
-    say "pods with IPv4 alone founded a cluster, and the check noticed the loss of one"
+    say "pods with IPv4 alone founded a cluster, and the check noticed an old cluster and the loss of a pod"
     remove_pods
 
     render --set "$issued,replicas=4,security.adminTlsSecret=admin"

@@ -38,7 +38,6 @@ limits=$(docker inspect -f '{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}}' "$
 [ "$limits" = "$((2 << 30)) 1024" ] || fail "the limits of memory and threads are $limits"
 say "the replica runs read-only, without capabilities, and within limits"
 
-# Scripts that were written for earlier releases take the certificates from a replica.
 must "the certificates cannot be copied" "${compose[@]}" cp tenure-1:/certificates "$scratch/certificates"
 [ ! -e "$scratch/certificates/ca.key" ] || fail "a replica has the key of the authority"
 user=(--ca "$scratch/certificates/ca.pem" --cert "$scratch/certificates/user-admin.pem" --key "$scratch/certificates/user-admin.key")

@@ -74,12 +74,11 @@ run_application() {
         run --rm -T "$@" </dev/null
 }
 
-# Checks the CLI in a replica, and applications that an override file adds.
+# Checks the CLI in a replica, and an application that an override file adds.
 assert_containers_have_credentials() {
     local cli=(docker compose exec -T tenure-1 tenure) admin=/certificates/user-admin files
     within 30 "the CLI does not work in a replica" "${cli[@]}" list </dev/null
     assert_user admin "${cli[@]}" --ca /certificates/ca.pem --cert "$admin.pem" --key "$admin.key"
-    assert_user admin run_application old-application
     assert_user application run_application application
     files=$(run_application --entrypoint ls application -A /credentials | xargs)
     [ "$files" = "ca.pem user-application.key user-application.pem" ] || fail "applications get these files: $files"

@@ -153,7 +153,7 @@ test_chart() {
     [[ $(template --set "$secure") != *WARNING* ]] || fail "_values.tpl does not know a key of values.yaml"
     [[ $(template --set "$secure,image.tga=1") == *WARNING*image.tga* ]] || fail "an unknown key causes no warning"
     [[ $(template --set "$secure,backup=true,monitoring.alerts.enabled=true" --set-json 'extraConfig={}') == \
-        *WARNING*backup*WARNING*monitoring.alerts* ]] || fail "values that 0.1.4 ignored cause no warning"
+        *WARNING*backup*WARNING*monitoring.alerts* ]] || fail "values without effect cause no warning"
     render --set "$secure,envFrom[0].secretRef.name=s3" --api-versions batch/v1/Job
     holds Job '.metadata.name == "tenure-upgrade-check"'
     holds Job '.spec.template.spec.containers[0].envFrom == [{secretRef: {name: "s3", optional: true}}]'
@@ -318,7 +318,7 @@ test_conffile() {
 
     apt_get install ./tenure-old.deb
     on machine sh -ec "echo '# edited' >>$config; chgrp tenure $config; chmod 640 $config; cp $config edited"
-    for package in tenure-new tenure-old tenure tenure-new; do
+    for package in tenure-new tenure tenure-new; do
         apt_get install --allow-downgrades "./$package.deb"
         must "$package.deb has changed the configuration" on machine cmp "$config" edited
         [ "$(on machine stat -c '%G %a' "$config")" = "tenure 640" ] || fail "$package.deb has changed the file's mode"

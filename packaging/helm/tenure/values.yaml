@@ -3,23 +3,24 @@
 image:
   # The repository is required. Build the image with the Dockerfile, and push it to a registry of yours.
   repository: ""
-  # The default is the appVersion of the chart.
+  # The default is the appVersion of the chart. The chart also works with the release before that.
   tag: ""
   pullPolicy: IfNotPresent
   # Each entry has the form {name: SECRET}.
   pullSecrets: []
 
-# The number of pods. 0 stops the cluster and keeps its data.
+# The number of pods. 0 stops the cluster and keeps its data. Go through 0 to upgrade from a release before 0.1.6.
 replicas: 3
 # Keeps the Raft membership in step with the pods: adds new pods, removes members before a scale-down, and replaces a
-# member that lost its volume. It needs an admin certificate, which every pod then mounts, and Tenure 0.1.5 or later.
+# member that lost its volume. It needs an admin certificate, which every pod then mounts.
 manageMembers: false
 # The minimum of `replicas`, apart from 0. Without manageMembers, a Job adds the pods beyond it as members.
 founders: 3
 # Allows the pods to bootstrap a new cluster when every one of them responds and has no data.
 bootstrap: true
 
-# Runs a Job before each upgrade and rollback, which rejects an invalid configuration and a loss of quorum.
+# Runs a Job before each upgrade and rollback, which rejects an invalid configuration, a loss of quorum, and a
+# cluster that is too old for a rolling upgrade.
 upgradeCheck: true
 # With RollingUpdate, Kubernetes restarts one pod after the other, even if another one fails meanwhile. With OnDelete,
 # a pod changes only when you delete it.
@@ -35,7 +36,7 @@ clusterDomain: cluster.local
 security:
   # The name of the cluster in the certificates.
   cluster: prod
-  # Generates a CA and all certificates in Secrets, which survive upgrades and uninstallation. It needs Tenure 0.1.5.
+  # Generates a CA and all certificates in Secrets, which survive upgrades and uninstallation.
   generate: false
   # The users, besides admin, who get a generated certificate in the Secret NAME-user-USER.
   users: []

@@ -20,6 +20,7 @@ from pods.layout import (
     PREVIOUS_VERSION,
     PROGRAMS,
     REPOSITORY,
+    TOO_OLD_TAG,
 )
 
 PAUSE = "lab.invalid/pause:1"
@@ -57,7 +58,7 @@ def load_current() -> None:
 
 def load_previous() -> None:
     tags = [f"{name}:{PREVIOUS_VERSION}" for name in (REPOSITORY, MANUAL_REPOSITORY)]
-    _load(tags, SETTINGS, lambda root: _fill(root, PREVIOUS_BIN))
+    _load([*tags, f"{REPOSITORY}:{TOO_OLD_TAG}"], SETTINGS, lambda root: _fill(root, PREVIOUS_BIN))
     PREVIOUS_IMPORTED.touch()
 
 

@@ -18,6 +18,8 @@ REPOSITORY = "lab.invalid/tenure"
 MANUAL_REPOSITORY = "registry.example.com/tenure"
 
 PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.1.6", "72014b4"
+# The previous image also has this tag, to stand for a release from which no rolling upgrade starts.
+TOO_OLD_TAG = "0.1.5"
 PREVIOUS = HOME / "previous"
 PREVIOUS_BIN = PREVIOUS / "bin"
 PREVIOUS_CHART = PREVIOUS / CHART_PATH

@@ -13,10 +13,9 @@ groups:
         annotations:
           summary: A replica does not respond, or is missing from the targets. Start it, or replace it.
       # The three lines are for too few voters that are ready, for none that answers, and for targets that are gone.
-      # Replicas before 0.1.4 do not say whether they vote.
       - alert: TenureNoMajority
         expr: |
-          2 * sum by (job) (tenure_ready * tenure_is_voter or tenure_ready) <= max by (job) (tenure_voters)
+          2 * sum by (job) (tenure_ready * tenure_is_voter) <= max by (job) (tenure_voters)
           or max by (job) (up{job=~".*tenure.*"}) == 0
           or (0 * max by (job) (last_over_time(tenure_voters[1d])) unless on (job) tenure_voters)
         for: 1m

@@ -1,18 +1,25 @@
 # shellcheck shell=sh
-# Rejects a rollout that would cost a serving cluster its quorum. Then removes the members that lose their pods.
+# Rejects a rollout that would cost a serving cluster its quorum, or whose new replicas could not join it. Then removes
+# the members that lose their pods.
 
 seconds() { read -r uptime _ </proc/uptime && echo "${uptime%.*}"; }
 
 # Prints the member rows of `tenure cluster COMMAND`.
 rows() { tenure cluster "$1" --output table --timeout 5s 2>/dev/null | grep '^[0-9][0-9]*  *[VL]'; }
 
+# Prints the cluster version that is in use, or fails. The key clusterVersion only says what all members support.
+cluster_version() {
+    tenure cluster health --output json --timeout 5s 2>/dev/null | grep -o '"neededVersion": *[1-9][0-9]*' |
+        grep -o '[0-9]*$' | sort -n | tail -n 1 | grep .
+}
+
 # Sets these lists of node IDs in ascending order:
 #   members  the members that have a pod
 #   healthy  those of them that are healthy
-# `source` says whether the cluster reported them, or they are inferred from readiness.
+# `source` says whether the cluster reported them, or they are inferred from readiness. If it did, `version` is set.
 observe() {
     members='' healthy='' source=cluster
-    if [ "$HAS_ACCESS" ] && status=$(rows status) && health=$(rows health); then
+    if [ "$HAS_ACCESS" ] && status=$(rows status) && health=$(rows health) && version=$(cluster_version); then
         members=$(echo "$status" | while read -r id _ _ _ _ _ peer; do
             [ "$peer" != "$(host "$id"):7401" ] || printf '%s ' "$id"
         done)
@@ -52,6 +59,8 @@ judge() {
     if [ "$HAS_ACCESS" ] && [ "$source" = readiness ]; then
         problem="the cluster serves, but this Job cannot read its status with the new security values.
 To enable or disable TLS, upgrade with security.mode=accept first."
+    elif [ "$source" = cluster ] && [ "$version" -lt "$OLDEST_CLUSTER_VERSION" ]; then
+        problem="the cluster version is $version. $TOO_OLD_ADVICE"
     elif [ "$surplus" ] && [ -z "$MANAGE_MEMBERS" ]; then
         problem="replica ${surplus%% *} is still a member and would lose its pod.
 Set manageMembers=true, or first run: tenure cluster remove-member ${surplus%% *}"

@@ -5,8 +5,6 @@
 may_exist_later() {
     for directory in $UNCHECKED_PATHS; do
         case $1 in *"$directory"*"No such file"*) return 0 ;; esac
-        # Tenure 0.1.5 reports a missing tokens file in other words.
-        case $1 in *"$directory"*": it does not exist;"*) return 0 ;; esac
     done
     return 1
 }

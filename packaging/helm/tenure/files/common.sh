@@ -1,6 +1,6 @@
 # shellcheck shell=sh
-# Every script of the chart starts with this file. The scripts need only a POSIX shell and coreutils. Those that run
-# with default values use only commands of Tenure 0.1.1, because image.tag may select an older image.
+# Every script of the chart starts with this file. The scripts need only a POSIX shell and coreutils. They must also
+# work with the image of the previous release, which image.tag may select.
 set -u
 
 host() { echo "$NAME-$1.$NAME-members.$NAMESPACE.svc"; }

@@ -10,9 +10,8 @@ new_cluster_serves() { serving=$(cluster_at "$(service)") && [ "$serving" != "$R
 # An earlier attempt may have prepared the directory from another backup.
 clear_directory() { if has_old_data || is_prepared; then set_aside replaced; fi; }
 
-# A survivor that was down while another one joined needs its address. Images before 0.1.6 have no --config.
+# A survivor that was down while another one joined needs its address.
 recover() {
-    tenured recover --data-dir "$data" "$@" && return
     list=/var/lib/tenure/survivors.toml
     printf 'node_id = %s\ndata_dir = "%s"\n' "${POD_NAME##*-}" "$data" >"$list"
     for other in $SURVIVORS; do

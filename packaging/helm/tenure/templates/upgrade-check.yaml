@@ -22,6 +22,12 @@
 {{- mulf (trimSuffix $unit (toString .)) (get $units $unit | default 1) }}
 {{- end }}
 
+{{/* Returns what to do with a running cluster that the replicas of this release cannot join. */}}
+{{- define "tenure.tooOldAdvice" -}}
+A rolling upgrade needs cluster version 11. On Tenure 0.1.6, run `tenure cluster upgrade --finish` first.
+From an older release, upgrade with replicas=0, wait until all pods are gone, and upgrade with the earlier replicas.
+{{- end }}
+
 {{/* Returns the Job. It takes a list of the root context, the name's suffix, the events and the roster. */}}
 {{- define "tenure.checkJob" -}}
 {{- $metadata := include "tenure.hookMetadata" (append (initial .) 0) }}
@@ -60,6 +66,7 @@ spec:
               "REPLICAS" (int .Values.replicas) "FOUNDERS" (int .Values.founders) "ROSTER" $roster
               "PROBED_IDS" (seq (int (add .Values.replicas 4))) "UNCHECKED_PATHS" (include "tenure.uncheckedPaths" .)
               "MANAGE_MEMBERS" $v.manageMembers "ACCEPTS_PLAINTEXT" $v.acceptsPlaintext
+              "OLDEST_CLUSTER_VERSION" 11 "TOO_OLD_ADVICE" (include "tenure.tooOldAdvice" .)
               "UPGRADE_CHECK" $v.upgradeCheck "PROTECT_QUORUM" (and $v.upgradeCheck (not $v.onDelete))
             ) | indent 12 }}
           {{- with deepCopy (.Values.envFrom | default list) }}
@@ -92,6 +99,12 @@ spec:
 {{- $v := include "tenure.values" . | fromYaml }}
 {{- if and (or $v.upgradeCheck $v.manageMembers) (int .Values.replicas) }}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "tenure.name" .) }}
+{{- if and $v.upgradeCheck (not (or $v.insecure $v.hasAdmin)) (dig "status" "readyReplicas" 0 $live) }}
+{{- /* Without an admin certificate, the Job cannot ask for the cluster version. The image's tag may tell. */}}
+{{- with regexFind ":v?0\\.1\\.[0-5]$" (first $live.spec.template.spec.containers).image }}
+{{- fail (printf "the cluster runs Tenure %s. %s" (trimPrefix ":" .) (include "tenure.tooOldAdvice" $)) }}
+{{- end }}
+{{- end }}
 {{- if and $v.manageMembers (lt (int .Values.replicas) (dig "spec" "replicas" 0 $live | int)) }}
 {{- /* Kubernetes would reject new storage values only after the Job has removed members. */}}
 {{- $claim := (first $live.spec.volumeClaimTemplates).spec }}

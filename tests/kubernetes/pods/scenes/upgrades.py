@@ -4,7 +4,7 @@ import re
 import time
 
 from pods.commands import fails, within
-from pods.layout import CHART, PREVIOUS_CHART, REPOSITORY
+from pods.layout import CHART, PREVIOUS_CHART, REPOSITORY, TOO_OLD_TAG
 from pods.network import silenced
 from pods.release import Release
 from pods.scenes import scene
@@ -31,6 +31,20 @@ def upgrade_and_rollback() -> None:
             for revision in ("2", "1"):
                 release.helm("rollback", "tenure", revision, "--wait")
             workload.assert_undisturbed()
+
+
+@scene(needs_previous=True)
+def upgrade_while_stopped() -> None:
+    """The chart rejects a rolling upgrade from an old image, and its advice keeps the leases."""
+    with Release("stopped") as release:
+        release.create_certificates()
+        release.install(SECRET, f"--set=image.tag={TOO_OLD_TAG}", "--wait", chart=PREVIOUS_CHART)
+        token = release.tenure("acquire", "lock", "--holder=first", "--duration=1h").split()[0]
+        assert "replicas=0" in fails(lambda: release.upgrade("--set=image.tag=next"))
+        release.upgrade("--set=image.tag=next,replicas=0", "--wait")
+        within(120, lambda: not release.get("statefulset/tenure")["status"]["replicas"], "all replicas stop")
+        release.upgrade("--set=replicas=3", "--wait")
+        release.tenure("renew", "lock", f"--token={token}", "--timeout=60s")
 
 
 @scene()

@@ -1,7 +1,7 @@
 //! The chart's checks read the tables of `tenure cluster status` and `tenure cluster health`.
 
 use anyhow::{Context as _, ensure};
-use tenure_tests::{Cluster, Settings, wait::eventually};
+use tenure_tests::{Cluster, Settings, binaries, wait::eventually};
 
 use super::printed;
 
@@ -70,5 +70,18 @@ async fn first_line_gives_the_cluster_id_without_quorum_and_none_for_an_empty_re
     cluster.kill_all()?;
     cluster.replica(1)?.spawn()?;
     ensure!(eventually(async || parsed_cluster_id(&cluster).await).await? == id);
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn chart_reads_a_cluster_version_that_allows_a_rolling_upgrade() -> anyhow::Result<()> {
+    let cluster = Cluster::one("script-version").await?;
+    let script = binaries::repository().join("packaging/helm/tenure/files/check-cluster.sh");
+    let code = format!(
+        r#"eval "$(sed -n '/^cluster_version()/,/^}}/p' {script:?})"; TENURE_ENDPOINTS={} cluster_version"#,
+        cluster.api().addr
+    );
+    let version: u32 = printed(cluster.dir(), &code).await?.parse()?;
+    ensure!(version >= tenure_tests::releases::latest()?.version, "the chart reads the version {version}");
     cluster.passed()
 }
