@@ -22,8 +22,8 @@ part() {
         ETCD=${ETCD:-$(bench/install-etcd.sh "$out/etcd")}
         more=("ETCD=$ETCD")
     elif [ "$1" = nodes ]; then
-        git archive --output "$out/0.1.3.tar" 013f01d:sdk/python/src
-        more=("RELEASED_SDK=$out/0.1.3.tar" "RELEASED_TENURED=$("$programs/previous-release")")
+        git archive --output "$out/previous-sdk.tar" "$(tail -n 1 tests/releases | cut -d " " -f 1):sdk/python/src"
+        more=("RELEASED_SDK=$out/previous-sdk.tar" "RELEASED_TENURED=$("$programs/previous-release")")
     elif [ "$1" = fence ]; then
         here=$PWD/sdk/go
         # shellcheck source=/dev/null

@@ -1,6 +1,6 @@
 """Real nodes of Patroni, while an administrator works on Tenure.
 
-RELEASED_SDK is an archive of the SDK of 0.1.3, and RELEASED_TENURED is the server of the latest release.
+RELEASED_SDK is an archive of the previous release's SDK, and RELEASED_TENURED is its server.
 """
 
 import json
@@ -198,7 +198,5 @@ def test_a_standby_of_the_release_does_not_get_the_key_at_the_end_of_a_quarantin
             switch_over(nodes)
         with unharmed(replica, nodes):
             recover(replica)
-        # Only the store of the release takes the quarantine for a node.
-        assert "Lock owner: tenure.dev/quarantine" in log_of(old.host.name)
         new.stop()
         until(old.is_writable, "the node of the release has taken over", 60)

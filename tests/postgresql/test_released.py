@@ -1,4 +1,4 @@
-"""This build takes over Patroni's keys and the fences of each release, and works beside a process of that release."""
+"""This build takes over Patroni's keys and the fences of each release, and works beside the previous release."""
 
 import base64
 import json
@@ -15,7 +15,8 @@ from stored import call, leases, store, view, write_keys
 
 RELEASES = [file.parent for file in sorted(ROOT.glob("tests/data/*/patroni.json"))]
 assert RELEASES
-pytestmark = pytest.mark.parametrize("release", RELEASES, ids=lambda folder: folder.name)
+EACH_RELEASE = pytest.mark.parametrize("release", RELEASES, ids=lambda folder: folder.name)
+PREVIOUS = ROOT / "tests/data" / (ROOT / "tests/releases").read_text().splitlines()[-1][:7]
 
 
 @pytest.fixture
@@ -48,6 +49,7 @@ def comparable(lease):
     return {**lease, "annotations": annotations, "holderData": data}
 
 
+@EACH_RELEASE
 def test_the_keys_of_a_release_are_read_whole_and_its_primary_goes_on(release, cluster):
     for lease in recorded(release)["leases"]:
         if "holder" in lease:
@@ -62,13 +64,14 @@ def test_the_keys_of_a_release_are_read_whole_and_its_primary_goes_on(release, c
         assert primary.get_cluster().leader.session == before.leader.session
 
 
-def test_keys_are_written_in_the_form_that_a_release_reads(release, cluster):
+def test_keys_are_written_in_the_form_that_the_previous_release_reads(cluster):
     write_keys(cluster)
     today = {lease["name"]: comparable(lease) for lease in leases(cluster)}
-    for lease in recorded(release)["leases"]:
+    for lease in recorded(PREVIOUS)["leases"]:
         assert today[lease["name"]] == comparable(lease)
 
 
+@EACH_RELEASE
 def test_the_module_that_a_release_has_registered_loads_the_store(release):
     module = runpy.run_path(str(release / "patroni-module.txt"))
     assert issubclass(module["Tenure"], patroni.dcs.AbstractDCS)
@@ -82,14 +85,14 @@ def assert_admits_only(token):
         sql(f"\\set VERBOSITY verbose\nCALL tenure.begin_hold('default/import', {token - 1})")
 
 
+@EACH_RELEASE
 def test_a_fence_keeps_its_token_when_one_build_installs_it_over_the_other(release, database):
     sql("DROP SCHEMA IF EXISTS tenure CASCADE; DROP TABLE IF EXISTS orders; CREATE TABLE orders (token int8)")
-    old_sql = (release / "fence.sql").read_text()
-    sql(old_sql)
+    sql((release / "fence.sql").read_text())
     sql("CALL tenure.begin_hold('default/import', 34)")
     protect("import", "--table", "orders")
     assert_admits_only(34)
     sql("CALL tenure.begin_hold('default/import', 35)")
     assert_admits_only(35)
-    sql(old_sql)
+    sql((PREVIOUS / "fence.sql").read_text())
     assert_admits_only(35)
