@@ -42,7 +42,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def describe(fault: str, outcome: Outcome, origin: int) -> str:
     lines = [f"{'FAILED' if outcome.failures else 'ok'} {fault}::{outcome.contest.name}"]
-    for violation in outcome.failures + outcome.gaps:
+    for violation in outcome.failures:
         lines.append(f"{violation}, at {(violation.time - origin) / SECOND:.1f}" if violation.time else str(violation))
     return "\n    ".join([*lines, *outcome.contest.story(origin)])
 
@@ -53,8 +53,7 @@ def table(outcomes: list[Outcome], clients: list[str], routes: list[str]) -> str
 
     def cell(client: str, route: str) -> str:
         own = [it for it in outcomes if (it.contest.program.name, it.contest.route) == (client, route)]
-        gaps = rules([gap for it in own for gap in it.gaps])
-        return rules([failure for it in own for failure in it.failures]) or (f"({gaps})" if gaps else "ok")
+        return rules([failure for it in own for failure in it.failures]) or "ok"
 
     rows = [["", *routes], *([client, *(cell(client, route) for route in routes)] for client in clients)]
     return "\n".join("    " + "".join(text.ljust(17) for text in row).rstrip() for row in rows)
@@ -81,7 +80,7 @@ def main() -> int:
                 failed.append(name)
             injected = time.strftime("%H:%M:%SZ", time.gmtime(matrix.injected_at / SECOND))
             print(f"{name} at {injected}: {'FAILED' if has_failed else 'ok'} in {time.monotonic() - began:.0f} s")
-            if any(outcome.failures or outcome.gaps for outcome in outcomes):
+            if has_failed:
                 print(table(outcomes, args.client, args.route))
             sys.stdout.flush()
     print(f"FAILED: {' '.join(failed)}" if failed else f"ok: {len(args.client)} clients over {', '.join(args.route)}")

@@ -40,6 +40,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--guard", action="store_true", help="run every application with a real tenure guard")
     parser.add_argument("--verbose", action="store_true", help="also print the terms of elections that pass")
     parser.add_argument("--apps", type=Path, metavar="DIR", help="keep the built applications here, and reuse them")
+    parser.add_argument("--tenured", type=Path, default=BIN_DIR / "tenured", help="run the replicas with this program")
     args = parser.parse_args()
     for scenario in set(args.scenarios) - set(SCENARIOS):
         parser.error(f"there is no scenario {scenario!r}; choose from {', '.join(SCENARIOS)}")
@@ -53,7 +54,7 @@ def parse_arguments() -> argparse.Namespace:
     args.scenarios = [name for name in SCENARIOS if name in args.scenarios or not args.scenarios]
     if not any(SCENARIOS[name].only in ("", *args.sdk) for name in args.scenarios):
         parser.error("none of these scenarios applies to these SDKs")
-    programs = [BIN_DIR / "tenured", *([BIN_DIR / "tenure"] if args.guard else [])]
+    programs = [args.tenured, *([BIN_DIR / "tenure"] if args.guard else [])]
     for program in [*programs, *([RUST_APP] if "rust" in args.sdk else [])]:
         if not program.is_file():
             parser.error(f"{program} is missing; run cargo build --bins --examples, or set TENURE_BIN_DIR")
@@ -67,7 +68,7 @@ def play(name: str, client: Client, cluster: Cluster, verbose: bool) -> str:
         return "-"
     folder.mkdir()
     with ExitStack() as stack:
-        election = Election(client, Replica(cluster.host, cluster.first_port), folder, stack, scenario.calls)
+        election = Election(client, Replica(cluster.host, cluster.first_port), folder, stack)
         try:
             scenario.play(election)
         except (Failure, WaitedInVain, OSError) as error:
@@ -76,7 +77,7 @@ def play(name: str, client: Client, cluster: Cluster, verbose: bool) -> str:
     expected = [it for it in violations if scenario.must_overlap and it.rule is Rule.OVERLAP]
     failures += [str(it) for it in violations if it not in expected]
     if scenario.must_overlap and not expected:
-        failures.append("the checker has seen no overlap with the released defaults")
+        failures.append("the checker has seen no overlap in the control case")
     if failures or verbose:
         lines = [f"{'FAILED' if failures else 'ok'} {client.name}::{name}", *failures, *map(str, expected)]
         for app in election.apps:
@@ -96,7 +97,7 @@ def main() -> int:
     with ExitStack() as stack:
         folder = args.apps or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-elections-")))
         apps = [app for sdk in args.sdk for app in build_sdk(sdk, folder / sdk, args.checkout or ROOT).items()]
-        cluster = stack.enter_context(Cluster(CALM))
+        cluster = stack.enter_context(Cluster(CALM, program=args.tenured.resolve()))
         grpc, http = cluster.env["TENURE_ENDPOINTS"], cluster.env["TENURE_URLS"]
         guard = Guard(cluster.dir, stack).start(cluster.env).env if args.guard else None
         clients = [Client(name, program, grpc if name == "rust" else http, guard) for name, program in apps]

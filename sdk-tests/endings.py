@@ -41,19 +41,13 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("cases", nargs="*", metavar="CASE", help=f"default: all of {', '.join(CASES)}")
     parser.add_argument("--client", action="append", choices=CLIENTS, help="may be repeated; default: all")
-    parser.add_argument("--old-replica", type=Path, metavar="TENURED", help="a tenured of 0.1.5, for old-replica")
     parser.add_argument("--verbose", action="store_true", help="also print the explanations that pass")
     parser.add_argument("--apps", type=Path, metavar="DIR", help="keep the built applications here, and reuse them")
     args = parser.parse_args()
     for case in set(args.cases) - set(CASES):
         parser.error(f"there is no case {case!r}; choose from {', '.join(CASES)}")
-    if "old-replica" in args.cases and not args.old_replica:
-        parser.error("the case old-replica needs --old-replica")
     args.cases = [name for name in CASES if name in args.cases or not args.cases]
-    args.cases = [name for name in args.cases if args.old_replica or name != "old-replica"]
     args.client = list(dict.fromkeys(args.client or CLIENTS))
-    if args.old_replica and not args.old_replica.is_file():
-        parser.error(f"--old-replica {args.old_replica} is not a file")
     for program in [BIN_DIR / "tenured", Path(TENURE), *([RUST_APP] if "rust" in args.client else [])]:
         if not program.is_file():
             parser.error(f"{program} is missing; run cargo build --bins --examples, or set TENURE_BIN_DIR")
@@ -134,14 +128,12 @@ def main() -> int:
         settings: dict[str, object] = {"server_identity": False}
         # A single replica cannot lose its quorum on a busy machine.
         clusters = {"main": Cluster(ONE, settings), "outage": Cluster(CALM, settings)}
-        if args.old_replica:
-            clusters["old"] = Cluster(ONE, program=args.old_replica)
         leases = {name: Leases(stack.enter_context(cluster)) for name, cluster in clusters.items()}
         grid = {
             (name, client.name): Cell(name, client, CASES[name].mode, leases[CASES[name].cluster], stack)
             for name in args.cases
             for client in clients
-            if client.reports or not CASES[name].needs_new_client
+            if client.reports or CASES[name].mode != "heartbeat"
         }
         if not grid:
             sys.exit("none of these cases applies to these clients")

@@ -30,8 +30,7 @@ from guard_cases.kills import Series  # noqa: E402
 from guard_cases.trial import Site, Trial  # noqa: E402
 from waiting import WaitedInVain  # noqa: E402
 
-KILLS, OLD_REPLICA = "kills", "old-replica"
-OLD_CASES = [name for name, case in CASES.items() if case.site == "old"]
+KILLS = "kills"
 NAMES = [*CASES, KILLS]
 # The number of trials at a time. Most cases wait, whereas kills keep starting processes.
 CONCURRENT_CASES, CONCURRENT_KILLS = 14, 5
@@ -43,25 +42,18 @@ Marks = dict[tuple[str, str], str]
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    cases = f"default: all of {', '.join(NAMES)}; {OLD_REPLICA} stands for those that begin with old-"
-    parser.add_argument("cases", nargs="*", metavar="CASE", help=cases)
+    parser.add_argument("cases", nargs="*", metavar="CASE", help=f"default: all of {', '.join(NAMES)}")
     parser.add_argument("--client", "--sdk", action="append", choices=CLIENTS, help="may be repeated; default: all")
     parser.add_argument("--kills", type=int, default=3, metavar="N", help="the kills for each client; default: 3")
-    parser.add_argument("--old-replica", type=Path, metavar="TENURED", help="a tenured of 0.1.5, for the old- cases")
     parser.add_argument("--verbose", action="store_true", help="also print the terms and messages of cases that pass")
     parser.add_argument("--apps", type=Path, metavar="DIR", help="keep the built applications here, and reuse them")
     args = parser.parse_args()
-    chosen = {name for case in args.cases for name in (OLD_CASES if case == OLD_REPLICA else [case])}
-    for case in chosen - set(NAMES):
+    for case in set(args.cases) - set(NAMES):
         parser.error(f"there is no case {case!r}; choose from {', '.join(NAMES)}")
-    if chosen & set(OLD_CASES) and not args.old_replica:
-        parser.error("the old- cases need --old-replica")
-    if args.old_replica and not args.old_replica.is_file():
-        parser.error(f"--old-replica {args.old_replica} is not a file")
     if args.kills < 1:
         parser.error("--kills must be 1 or more")
     args.client = list(dict.fromkeys(args.client or CLIENTS))
-    args.cases = [it for it in NAMES if (it in chosen or not chosen) and (args.old_replica or it not in OLD_CASES)]
+    args.cases = [name for name in NAMES if name in args.cases or not args.cases]
     if not any(name == KILLS or set(CASES[name].clients) & set(args.client) for name in args.cases):
         parser.error("none of these cases applies to these clients")
     for program in [BIN_DIR / "tenured", BIN_DIR / "tenure", *([RUST_APP] if "rust" in args.client else [])]:
@@ -138,8 +130,6 @@ def main() -> int:
         programs = build(args.client, folder.resolve())
         sites = {"main": Site.plain(Cluster(CALM), stack), "second": Site.plain(Cluster(ONE), stack)}
         sites["secure"] = Site.secure(stack)
-        if args.old_replica:
-            sites["old"] = Site.plain(Cluster(ONE, program=args.old_replica), stack)
         suite = Suite(sites, programs, args.verbose)
         os.environ["ELECTION_STEP_MS"] = "50"
         marks = suite.run_cases([name for name in args.cases if name != KILLS])

@@ -23,8 +23,3 @@ def expect_equal(seen: object, wanted: object, what: str) -> None:
 def expect_named(error: str, word: str) -> None:
     """Fails unless an error has a word that begins like this."""
     expect(re.search(rf"\b{word}", error, re.IGNORECASE), f"the failure does not name {word}: {error}")
-
-
-def expect_too_old(error: str) -> None:
-    """Fails unless an error says that the replica is too old."""
-    expect(re.search(r"too\s+old", error, re.IGNORECASE), f"the failure does not say too old: {error}")

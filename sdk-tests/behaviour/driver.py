@@ -30,13 +30,14 @@ The field `do` names one of these commands:
   the client.
 - `subleases` (`name`): Lists the subleases of the lease of this name. Answer: `holders`: the `number`, `holder` and
   `weight` of each that is held.
-- `campaign` (`name`, lease options): Campaigns until it leads, and keeps the lease under its name. Answer: `token`.
-- `lead` (`name`, `fail`, lease options): Lets the SDK run the work of an election for two terms. The first work waits
-  until it is told to stop, and then ends, or with `fail` fails with the type `WorkFailed`. The second ends at once.
-  Where a run ends at a loss, the driver begins the second only if the SDK has reported a loss. Rust's work cannot fail.
-- `lead_once` (`name`, `fail`, `until_stopped`, `duration_ms`): Lets the SDK run the work of an election for one term.
-  With `until_stopped` it waits until it is told to stop. Then it returns, or with `fail` fails as in `run_once`. The
-  driver swallows the failure and the loss.
+- `campaign` (`name`, lease options): Starts `run_until` in the background, answers when its first work begins, and
+  keeps that term under its name. The work ignores its cancellation. Answer: `token`. A term gets only three commands:
+  `held` tells whether it leads, `yielding` waits for its cancellation and has no `yield_in_ms`, and `release` signals
+  the shutdown, lets the work return, and waits for the end of `run_until`.
+- `lead` (`name`, `fail`, lease options): Calls `run_until` for two terms. The first work waits for its cancellation,
+  and then returns, or with `fail` fails with the type `WorkFailed`. The second returns at once, which ends the call.
+- `lead_once` (`name`, `until_stopped`, `duration_ms`): Calls `run_until` for one term. With `until_stopped` the work
+  first waits for its cancellation. It then signals the shutdown, and returns.
 - `join` (`name`, `count`, lease options): Joins a group, and keeps it under its name. It takes no shard by itself.
 - `next_shard` (`name`, `wait_ms`): Waits at most so long for the next shard of that group, and keeps it under
   `NAME:NUMBER`. A group that has failed is a failure. Answer: `number` and `token`, which are null if none came;

@@ -17,7 +17,6 @@ from .command import Command
 from .driver import Driver
 from .far_link import FarLink
 from .names import Name
-from .old_replica import RESULT_NAMES, OldReplica
 from .relay import PORT, Address, Relay
 from .renewals import Renewals
 from .rival import Rival, Worker
@@ -118,20 +117,6 @@ class Stage:
         link = FarLink()
         self._stack.callback(Relay(link.near).open(self.api(replica)).close)
         return self.url(link.far)
-
-    def old_replica(self, replica: Replica, *, drops: bool) -> Relay:
-        """Returns a new address at which a replica behaves like one of the release 6c21122."""
-        relay = OldReplica(_new_host())
-        relay.drops = drops
-        self._stack.callback(relay.close)
-        return relay.open(self.api(replica))
-
-    def replica_without_results(self, replica: Replica) -> Relay:
-        """Returns a new address at which a replica refuses results over HTTP, as one of the release 1e19452 does."""
-        relay = OldReplica(_new_host())
-        relay.names, relay.numbers = RESULT_NAMES, ()
-        self._stack.callback(relay.close)
-        return relay.open(self.api(replica))
 
     def rival(self, name: str, holder: str, **fields: object) -> Rival:
         """Returns a holder or a waiter of a lease of the plain replica."""

@@ -19,7 +19,6 @@ from .timeline import Term, lines_of, terms_of
 
 # The default of the SDKs, for which the applications set no option.
 DEFAULT_DURATION_MS = 15_000
-OLDER_DURATION_MS = 6000
 # The seconds after which something that must happen has failed to.
 PATIENCE = 60
 MAX_LINE_BYTES = 64
@@ -130,12 +129,9 @@ class App:
 class Election:
     """One cell of the matrix. Its lease has the name of its folder, and the stack kills its applications."""
 
-    def __init__(self, client: Client, replica: Replica, folder: Path, stack: ExitStack, calls: str) -> None:
-        """`calls` is the last argument of the applications: empty for `run_until`, or `older` or `released`."""
+    def __init__(self, client: Client, replica: Replica, folder: Path, stack: ExitStack) -> None:
         self.apps: list[App] = []
-        self.duration_ms = OLDER_DURATION_MS if calls else DEFAULT_DURATION_MS
-        self.uses_older_calls = bool(calls)
-        self._calls = [calls] if calls else []
+        self.duration_ms = DEFAULT_DURATION_MS
         self._client, self._replica, self._folder, self._stack = client, replica, folder, stack
 
     def start(self, fault: str) -> tuple[App, App]:
@@ -152,7 +148,7 @@ class Election:
 
     def _enqueue(self, holder: str, fault: str) -> App:
         name, client = self._folder.name, self._client
-        command = [str(client.program), client.endpoints, name, holder, str(self.duration_ms), fault, *self._calls]
+        command = [str(client.program), client.endpoints, name, holder, str(self.duration_ms), fault]
         app = App(holder, command, self._folder, env=client.guard)
         self._stack.callback(app.kill)
         self.apps.append(app)

@@ -15,13 +15,10 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 RUST_APP = BIN_DIR / "examples/election-app"
 BUILD_TIMEOUT = 600
-RELEASE = "0.1.4"
-RELEASE_COMMITS = {
-    "0.1.4": "63d6ffd743a5ac433b4d6978c10736b2e6686921",
-    "0.1.5": "4de87a1b55435ae31b852d4ec98520aa9f823a11",
-}
 SDKS = ("rust", "python", "go", "js", "java")
-CLIENTS = (*SDKS, "python-asyncio", "elect", "exec", "grpcio", *(f"{sdk}-{RELEASE}" for sdk in SDKS[1:]))
+# The SDKs of the previous release, which must work with the replicas of this build.
+PREVIOUS_SDKS = tuple(f"{sdk}-previous" for sdk in SDKS if sdk != "rust")
+CLIENTS = (*SDKS, "python-asyncio", "elect", "exec", "grpcio", *PREVIOUS_SDKS)
 
 
 class Program(NamedTuple):
@@ -42,17 +39,13 @@ class Program(NamedTuple):
     def registers_with_guard(self) -> bool:
         return self.name in (*SDKS, "python-asyncio", "elect")
 
-    @property
-    def is_released(self) -> bool:
-        return self.name.endswith(RELEASE)
-
 
 def build_sdk(sdk: str, folder: Path, checkout: Path) -> dict[str, Path]:
-    """Returns the applications of an SDK by their names."""
+    """Returns the applications of a checkout's SDK by their names."""
     if sdk == "rust":
         return {sdk: RUST_APP}
     if not folder.exists():
-        _run(ROOT / "sdk" / sdk / "build-election-app.sh", folder, checkout.resolve())
+        _run(checkout.resolve() / "sdk" / sdk / "build-election-app.sh", folder)
     return {app.name.replace("election-app", sdk): app for app in sorted(folder.glob("election-app*"))}
 
 
@@ -62,18 +55,19 @@ def build(names: Iterable[str], folder: Path) -> list[Program]:
 
 
 def _command(name: str, folder: Path) -> list[str | Path]:
-    sdk, _, variant = name.partition("-")
+    sdk = name.partition("-")[0]
     if name in ("elect", "exec"):
         return [sys.executable, "-IS", HERE / "cli_app.py", BIN_DIR / "tenure", name]
     if name == "grpcio":
         return _grpcio(folder / name)
-    if variant in RELEASE_COMMITS:
-        return [build_sdk(sdk, folder / name, _release(folder / variant, RELEASE_COMMITS[variant]))[sdk]]
+    if name in PREVIOUS_SDKS:
+        return [build_sdk(sdk, folder / name, _previous_release(folder / "previous"))[sdk]]
     return [build_sdk(sdk, folder / sdk, ROOT)[name]]
 
 
-def _release(checkout: Path, commit: str) -> Path:
+def _previous_release(checkout: Path) -> Path:
     if not checkout.exists():
+        commit = (ROOT / "tests/releases").read_text().splitlines()[-1].split()[0]
         _run("git", "-C", ROOT, "archive", "--output", f"{checkout}.tar", commit, "sdk")
         checkout.mkdir()
         _run("tar", "-xf", f"{checkout}.tar", "-C", checkout)
@@ -93,5 +87,7 @@ def _grpcio(folder: Path) -> list[str | Path]:
 
 
 def _run(*command: str | Path) -> None:
-    if subprocess.call(command, timeout=BUILD_TIMEOUT):
+    # The scripts of another checkout would download their toolchains again.
+    env = {"CARGO_TARGET_DIR": str(ROOT / "target"), **os.environ}
+    if subprocess.call(command, env=env, timeout=BUILD_TIMEOUT):
         sys.exit(f"this command has failed: {' '.join(map(str, command))}")

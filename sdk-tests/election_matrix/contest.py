@@ -12,7 +12,7 @@ from waiting import NotYet, until
 
 from .apps import App
 from .checker import Violation, check
-from .clients import Program
+from .clients import PREVIOUS_SDKS, Program
 from .testbed import Testbed
 from .timeline import SECOND, Term, entries_of, now, sightings_of, terms_of
 
@@ -91,7 +91,7 @@ class Contest:
     def _expect(self, successor: str) -> None:
         self._successor, self._led_at, self._is_handing_over = successor, 0, True
 
-    def advance(self, awaits_observer: bool = True) -> bool:
+    def advance(self) -> bool:
         """Tells whether the handover is over. A former leader that wins again is asked to yield again."""
         if not self._is_handing_over:
             return True
@@ -101,7 +101,7 @@ class Contest:
             self._ask_to_yield(leader.token)
         elif self._led_at and leader.last >= self._led_at:
             self.end_handover()
-        elif not self._led_at and (not awaits_observer or self._is_seen(leader)):
+        elif not self._led_at and self._is_seen(leader):
             self._successor, self._led_at = leader.holder, now()
         return not self._is_handing_over
 
@@ -185,12 +185,12 @@ class SoleHeir(Contest):
         self._enqueue_runner()
         self._expect(RUNNER)
 
-    def advance(self, awaits_observer: bool = True) -> bool:
+    def advance(self) -> bool:
         # On a busy machine, the runner can miss its own claim.
         if self._rival and self._rival_has_failed():
             self._rival = None
             self._enqueue_runner()
-        return super().advance(awaits_observer)
+        return super().advance()
 
     def _rival_has_failed(self) -> bool:
         leader = self.leader()
@@ -203,7 +203,7 @@ class SoleHeir(Contest):
 
 
 def contests_of(bed: Testbed, program: Program, route: str) -> list[Contest]:
-    """Returns the elections of one cell. Released SDKs have never promised a bound that counts from the fault."""
-    if program.is_released:
+    """Returns the elections of one cell. The previous release has only one, which limits the load."""
+    if program.name in PREVIOUS_SDKS:
         return [Contest(bed, program, route, True)]
     return [Contest(bed, program, route, False), SoleHeir(bed, program, route, program.can_observe)]

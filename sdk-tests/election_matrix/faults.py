@@ -26,10 +26,6 @@ OUTAGE = 30
 class Fault(NamedTuple):
     inject: Callable[[Testbed], AbstractContextManager[None]]
     raft_leader: int = 1
-    # The bad replica accepts requests or packets, and never responds.
-    is_silent: bool = False
-    # The bad replica keeps its connections and responds, but its state no longer advances.
-    is_stuck: bool = False
     # There is no quorum until `inject` has returned.
     is_outage: bool = False
     # The seconds by which responses are late.
@@ -137,13 +133,13 @@ def late(bed: Testbed, seconds: float) -> Iterator[None]:
 
 
 REPLICA_FAULTS = {
-    "partitioned": Fault(partial(dropped, ports=("peer",)), is_stuck=True),
+    "partitioned": Fault(partial(dropped, ports=("peer",))),
     "killed": Fault(killed),
-    "frozen": Fault(frozen, is_silent=True),
-    "dropped": Fault(dropped, is_silent=True),
-    "hung-disk": Fault(hung_disk, is_stuck=True),
-    "frozen-client-thread": Fault(partial(frozen_thread, name="clients"), is_silent=True),
-    "frozen-raft-thread": Fault(frozen_thread, is_stuck=True),
+    "frozen": Fault(frozen),
+    "dropped": Fault(dropped),
+    "hung-disk": Fault(hung_disk),
+    "frozen-client-thread": Fault(partial(frozen_thread, name="clients")),
+    "frozen-raft-thread": Fault(frozen_thread),
     "empty": Fault(empty),
 }
 FAULTS = {

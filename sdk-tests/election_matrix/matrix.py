@@ -12,12 +12,11 @@ from behaviour.checks import expect
 from cluster import NODES
 from waiting import PATIENCE, NotYet, until
 
-from .checker import LAST_STEP, Rule, Violation
+from .checker import LAST_STEP, Violation
 from .clients import Program
 from .contest import Contest, SoleHeir, contests_of
 from .faults import REPLICA_FAULTS, Fault
 from .network import BAD
-from .released import known_gaps
 from .testbed import Testbed
 from .timeline import BOUND, DURATION, SECOND, now
 
@@ -28,8 +27,6 @@ T = TypeVar("T")
 class Outcome(NamedTuple):
     contest: Contest
     failures: list[Violation]
-    # The violations that are known gaps of a released SDK.
-    gaps: list[Violation]
 
 
 class Matrix:
@@ -57,14 +54,13 @@ class Matrix:
             self._hand_over_during(fault)
         self._bed.wait_until_healthy()
         self._each(contests, Contest.start_missing)
-        healed_at = now()
         self._wait(contests, Contest.is_steady, DURATION + BOUND)
         self._each(contests, lambda it: it.hand_over())
-        self._finish_handovers(BOUND, lambda _: set())
+        self._finish_handovers(BOUND)
         end = now()
         self._wait(contests, lambda it: it.leader(since=end), BOUND)
         self._each(contests, lambda it: it.note("end", time=end))
-        return [self._judge(contest, fault, healed_at) for contest in contests]
+        return [Outcome(contest, contest.violations()) for contest in contests]
 
     def _gather_at_bad_replica(self, fault: Fault) -> None:
         """Returns when every wait, every watch and every leader's last renewal is at the bad replica."""
@@ -108,7 +104,7 @@ class Matrix:
             self._expect_unready()
         # With late responses the standby misses its first claim, and E2 lets the former leader win again.
         self._each(self._pairs, Contest.reelect if fault.delay else Contest.hand_over)
-        self._finish_handovers(fault.takeover_bound, lambda it: _gaps(it, fault))
+        self._finish_handovers(fault.takeover_bound)
 
     def _expect_unready(self) -> None:
         try:
@@ -117,23 +113,16 @@ class Matrix:
             return
         expect(False, f"the bad replica is ready despite its fault: {page}")
 
-    def _finish_handovers(self, bound: int, gaps: Callable[[Contest], set[Rule]]) -> None:
-        """Waits for the handovers, except for what a known gap may prevent."""
-
+    def _finish_handovers(self, bound: int) -> None:
         def is_over(contest: Contest) -> bool:
             contest.start_missing()
-            return contest.advance(Rule.STALE not in gaps(contest)) or Rule.NO_SUCCESSOR in gaps(contest)
+            return contest.advance()
 
         # The leader hears of the request at a renewal. Then its successor and the observer each have their bound.
         deadline = time.monotonic() + DURATION + bound + BOUND
         while not all(self._each(self._contests, is_over)) and time.monotonic() < deadline:
             time.sleep(PAUSE)
         self._each(self._contests, Contest.end_handover)
-
-    def _judge(self, contest: Contest, fault: Fault, healed_at: int) -> Outcome:
-        violations = contest.violations()
-        gaps = [it for it in violations if it.rule in _gaps(contest, fault) and it.time <= healed_at]
-        return Outcome(contest, [it for it in violations if it not in gaps], gaps)
 
     def _each(self, contests: Sequence[Contest], action: Callable[..., T]) -> list[T]:
         return list(self._pool.map(action, contests))
@@ -152,7 +141,3 @@ class Matrix:
         left = self._wait(contests, holds, PATIENCE)
         stories = ["\n    ".join([it.name, *it.story(self.injected_at)]) for it in left]
         expect(not left, "\n".join([f"on a healthy cluster, these elections {problem}:", *stories]))
-
-
-def _gaps(contest: Contest, fault: Fault) -> set[Rule]:
-    return known_gaps(fault, contest.route) if contest.program.is_released else set()

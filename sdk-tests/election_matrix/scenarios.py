@@ -19,8 +19,6 @@ class Scenario(NamedTuple):
     only: str = ""
     # True for a control, which proves that the matrix can see an overlap.
     must_overlap: bool = False
-    # Empty for `run_until` without options. `older` is `run` with its safe options, and `released` without them.
-    calls: str = ""
 
 
 def _renewed_ms(election: Election) -> float:
@@ -72,10 +70,10 @@ def panic(election: Election) -> None:
     standby.wait_for_work(election.duration_ms / 4)
 
 
-def panic_released(election: Election) -> None:
+def leak(election: Election) -> None:
     # The background step must outlast the hand-over, even on a busy machine.
     election.duration_ms = 60_000
-    _, standby = election.start("panic")
+    _, standby = election.start("leak")
     standby.wait_for_work(2000)
 
 
@@ -102,12 +100,8 @@ def full_heap(election: Election) -> None:
     )
     if standby.terms() and not leader.has_exited():
         standby.shut_down()
-        # An older call passes a failed allocation on, and its application may still be on the way out.
         until(
-            lambda: (
-                any(term.last - term.first > 1000 * _renewed_ms(election) for term in leader.terms()[1:])
-                or (election.uses_older_calls and leader.has_exited())
-            ),
+            lambda: any(term.last - term.first > 1000 * _renewed_ms(election) for term in leader.terms()[1:]),
             "the first leader leads again, and renews its lease",
             PATIENCE,
         )
@@ -161,12 +155,5 @@ SCENARIOS = {
     "sick": Scenario(sick),
     "close": Scenario(close),
     "shutdown": Scenario(shutdown),
-    "full-heap-older": Scenario(full_heap, calls="older"),
-    "block-older": Scenario(block, calls="older"),
-    "panic-older": Scenario(panic, calls="older"),
-    "slow-stop-older": Scenario(slow_stop, calls="older"),
-    "pause-older": Scenario(pause, calls="older"),
-    "close-older": Scenario(close, calls="older"),
-    "shutdown-older": Scenario(shutdown, calls="older"),
-    "panic-released": Scenario(panic_released, must_overlap=True, calls="released"),
+    "leak": Scenario(leak, only="python", must_overlap=True),
 }

@@ -97,8 +97,6 @@ class Testbed:
         command = ["env", f"ELECTION_STEP_MS={STEP_MS}", *program.command, *arguments]
         folder = self.cluster.dir / lease
         folder.mkdir(exist_ok=True)
-        if program.is_released:
-            command.append("released")
         app = App(holder, command, folder, int(group), env=self.guard.env if self.guard else None)
         self._stack.callback(app.kill)
         return app

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 import signal
-import time
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -29,7 +28,6 @@ FAILURES = {
     "cli": f"exit code {EXIT_CODE}",
     "rust": "panic",
     "python": "RuntimeError",
-    "python-asyncio": "RuntimeError",
     "go": "panic",
     "js": "Error",
     "java": "java.lang.IllegalStateException",
@@ -59,8 +57,8 @@ def failed(cell: Cell, _: Outage) -> None:
     until(cell.apps[0].has_exited, "the application exits", PATIENCE)
     expect(cell.apps[0].process.returncode, "the application has exited with the status 0")
     if why := reported(cell, "FAILED", "reported that its work had failed"):
-        expect_equal(why.report.get("message"), FAILURES[cell.client.name], "the report's message")
-        why.expect_text(re.escape(f'("{FAILURES[cell.client.name]}")'))
+        expect_equal(why.report.get("message"), FAILURES[cell.client.kind], "the report's message")
+        why.expect_text(re.escape(f'("{FAILURES[cell.client.kind]}")'))
         # An SDK lets the lease expire, because parts of the work may still run.
         is_released = cell.client.name == "cli"
         why.expect_end_reason("RELEASED" if is_released else "EXPIRED")
@@ -141,17 +139,8 @@ def duplicate(cell: Cell, _: Outage) -> None:
         why.expect_end_reason("RECLAIMED")
 
 
-def old_replica(cell: Cell, _: Outage) -> None:
-    """A replica that knows no reports must neither reject nor delay the release."""
-    began = time.monotonic()
-    cell.apps[0].send(signal.SIGTERM)
-    cell.await_successor()
-    expect(time.monotonic() - began < SLACK, f"the handover has taken {time.monotonic() - began:.1f} s")
-    expect_equal(cell.end_reason(), "RELEASED", "the end reason")
-
-
 class Case(NamedTuple):
-    """`cluster` is `main`, `outage` or `old`. `mode` is the FAULT argument of the application."""
+    """`cluster` is `main` or `outage`. `mode` is the FAULT argument of the application."""
 
     play: Callable[[Cell, Outage], None]
     cluster: str = "main"
@@ -164,10 +153,6 @@ class Case(NamedTuple):
     def has_standby(self) -> bool:
         """A standby would lose its place in an outage, after which the leader is elected again instead."""
         return self.mode != "heartbeat" and self.cluster != "outage"
-
-    @property
-    def needs_new_client(self) -> bool:
-        return self.mode == "heartbeat" or self.cluster == "old"
 
 
 CASES = {
@@ -182,5 +167,4 @@ CASES = {
     "yielded": Case(yielded, delay=4),
     "revoked": Case(revoked, delay=7),
     "duplicate": Case(duplicate, mode="heartbeat", delay=13),
-    "old-replica": Case(old_replica, "old", delay=9),
 }

@@ -71,11 +71,6 @@ class Cell:
         """Waits for the next grant."""
         until(lambda: self._lease()["token"] != self.token, "the lease is granted again", PATIENCE, POLL_INTERVAL)
 
-    def end_reason(self) -> str:
-        """Returns how an election's period has ended, as even an old replica knows it."""
-        holds = self._replica.lease(self.name).get("recentHolds", [])
-        return next((str(it["endReason"]) for it in holds if it["token"] == self.token), "")
-
     def pause(self, seconds: float) -> float:
         """Stops the holder's process, and returns for how long."""
         app = self.apps[0]
@@ -116,7 +111,7 @@ class Cell:
         begin()
         try:
             time.sleep(seconds)
-            # Older SDKs give up later, and would survive the fault.
+            # The plain HTTP client gives up later, and would survive the fault.
             if not self.client.reports:
                 self.await_successor()
         finally:

@@ -8,13 +8,10 @@ from typing import NamedTuple
 
 from cluster import BIN_DIR
 from election_matrix.apps import DEFAULT_DURATION_MS
-from election_matrix.clients import SDKS, build
+from election_matrix.clients import PREVIOUS_SDKS, SDKS, build
 
 TENURE = str(BIN_DIR / "tenure")
-# The last release whose SDKs send no report.
-RELEASE = "0.1.5"
-REPORTING = ("cli", *SDKS, "python-asyncio")
-CLIENTS = (*REPORTING, *(f"{sdk}-{RELEASE}" for sdk in SDKS if sdk != "rust"), "http")
+CLIENTS = ("cli", *SDKS, "python-asyncio", *PREVIOUS_SDKS, "http")
 EXIT_CODE = 3
 
 
@@ -33,8 +30,13 @@ class Client(NamedTuple):
         return Client(name, build([name], folder)[0].command)
 
     @property
+    def kind(self) -> str:
+        """The name without its variant."""
+        return self.name.partition("-")[0]
+
+    @property
     def reports(self) -> bool:
-        return self.name in REPORTING
+        return self.name != "http"
 
     @property
     def port(self) -> str:
@@ -45,8 +47,7 @@ class Client(NamedTuple):
         """`mode` is `none`, `panic` or `heartbeat`. The CLI's work fails only once `trigger` exists."""
         endpoints = ",".join(it if self.port == "client" else f"http://{it}" for it in addresses)
         if self.name != "cli":
-            calls = ["released"] if self.name.endswith(RELEASE) else []
-            return [*self.program, endpoints, lease, "leader", str(DEFAULT_DURATION_MS), mode, *calls]
+            return [*self.program, endpoints, lease, "leader", str(DEFAULT_DURATION_MS), mode]
         failing = ["sh", "-c", f'until [ -e "$0" ]; do sleep 0.2; done; exit {EXIT_CODE}', str(trigger)]
         arguments = {
             "none": ["elect", lease, "--holder", "leader"],

@@ -61,7 +61,4 @@ CASES = {
     "lock": Case(kinds.lock, APPS),
     "waiter": Case(kinds.waiter, CLIENTS),
     "heartbeat": Case(kinds.heartbeat, CLIENTS),
-    "old-heartbeat": Case(kinds.old_heartbeat, CLIENTS, "old"),
-    "old-election": Case(kinds.old_election, CLIENTS, "old"),
-    "old-lock": Case(kinds.old_lock, APPS, "old"),
 }

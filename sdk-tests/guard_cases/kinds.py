@@ -157,26 +157,3 @@ def exec_as_child(trial: Trial) -> None:
     trial.expect_cause(token, "EXPIRED")
     heir.expect_granted()
     trial.expect_no_overlap()
-
-
-def _release_on_old_replica(trial: Trial, mode: str) -> None:
-    trial.start_guard().wait_for_message("before version 11")
-    token = _hand_over(trial, trial.start("holder", mode))
-    expect_equal(trial.wait_for_end(token)["endReason"], "RELEASED", "the end reason")
-    trial.expect_no_overlap()
-
-
-def old_election(trial: Trial) -> None:
-    _release_on_old_replica(trial, "none")
-
-
-def old_lock(trial: Trial) -> None:
-    _release_on_old_replica(trial, "lock")
-
-
-def old_heartbeat(trial: Trial) -> None:
-    guard = trial.start_guard()
-    node, token = trial.start_heartbeat()
-    node.kill()
-    guard.wait_for_message("will expire as usual")
-    expect_equal(trial.wait_for_end(token)["endReason"], "EXPIRED", "the end reason")

@@ -6,8 +6,10 @@
 - `key-formats`: RSA keys as PKCS #1 and PKCS #8, EC keys as SEC 1 (also after `EC PARAMETERS`) and PKCS #8, and Ed25519
   keys are taken, also in one file with the certificate, in either order. An encrypted key is refused: `encrypted`.
 - `saved-files`: The authority, the certificate, the key and the token file are taken with a byte order mark, with CRLF,
-  without a last line break, and with text around the PEM blocks. A file in UTF-16 is taken, or the failure says
-  `UTF-16`.
+  without a last line break, and with text around the PEM blocks. A file in UTF-16 with a mark is taken, or the failure
+  names the file. For any other bytes it names the file.
+- `bundles`: Authorities that were joined with `cat` are all trusted, or the failure names the file. It does so if one
+  of them is damaged.
 - `environment`: `TENURE_CA`, `TENURE_CERT` and `TENURE_KEY` name the files. Without the last, the key is in the file of
   the certificate.
 - `no-secrets`: No failure, warning or `shown` has the password of a URL (also of a malformed one), a bearer token (also
@@ -17,6 +19,7 @@
 from __future__ import annotations
 
 import codecs
+import gzip
 from collections.abc import Callable, Iterator
 
 from waiting import until
@@ -29,6 +32,8 @@ from ..stage import PATIENT_MS, Stage, scene
 
 # The timeout of calls that cannot succeed.
 SHORT_MS = 1500
+# The timeout of calls that may succeed. An SDK may read a bad token file again for so long.
+NAMING_MS = 10_000
 
 
 def expect_user(stage: Stage, driver: Driver, user: str, when: str) -> None:
@@ -154,12 +159,58 @@ def ordinary_variant_is_taken(stage: Stage) -> None:
             expect_taken(stage, driver, user, f"{how} in {option}", **options)
 
 
+def error_naming_file(stage: Stage, driver: Driver, option: str, options: dict[str, str], what: str) -> str | None:
+    """Returns the error of a client with these options, if it has one. That must name the file of this option."""
+    urls = [stage.direct(stage.world.secure)]
+    error = driver.first_error(stage.lease_name(), urls=urls, timeout_ms=NAMING_MS, **options)
+    expect(error is None or options[option] in error, f"with {what} in {option}, the failure names no file: {error}")
+    return error
+
+
 @scene("saved-files")
-def utf_16_is_taken_or_named(stage: Stage) -> None:
-    driver, url = stage.driver(), stage.direct(stage.world.secure)
+def utf_16_is_taken_or_the_file_is_named(stage: Stage) -> None:
+    driver = stage.driver()
     for option, _, options in each_file_saved(stage, lambda text: codecs.BOM_UTF16_LE + text.encode("utf-16-le")):
-        error = driver.first_error(stage.lease_name(), urls=[url], timeout_ms=PATIENT_MS, **options)
-        expect(error is None or "utf-16" in error.lower(), f"the failure for {option} does not say UTF-16: {error}")
+        error_naming_file(stage, driver, option, options, "UTF-16")
+
+
+OTHER_BYTES: dict[str, Callable[[str], bytes]] = {
+    "UTF-16 without a mark": lambda text: text.encode("utf-16-le"),
+    "UTF-32": lambda text: codecs.BOM_UTF32_LE + text.encode("utf-32-le"),
+    "binary data": lambda text: gzip.compress(text.encode()),
+}
+
+
+@scene("saved-files", list(OTHER_BYTES))
+def file_with_other_bytes_is_named(stage: Stage, what: str) -> None:
+    driver = stage.driver()
+    for option, _, options in each_file_saved(stage, OTHER_BYTES[what]):
+        expect(error_naming_file(stage, driver, option, options, what), f"{what} in {option} is taken")
+
+
+@scene("bundles")
+def joined_authorities_are_trusted_or_the_file_is_named(stage: Stage) -> None:
+    world, driver = stage.world, stage.driver()
+    other, ours = world.stranger.file.read_text(), world.authority.file.read_text()
+    credentials = stage.credentials(world.secure)
+    expect_taken(stage, driver, "alice", "two authorities", **{**credentials, "ca": stage.file(other + ours)})
+    bundles = {
+        "two byte order marks": other.encode("utf-8-sig") + ours.encode("utf-8-sig"),
+        "no line break between two certificates": (other.rstrip() + ours).encode(),
+        "UTF-16 after UTF-8": other.encode() + ours.encode("utf-16"),
+    }
+    for what, bundle in bundles.items():
+        error_naming_file(stage, driver, "ca", {**credentials, "ca": stage.file(bundle)}, what)
+
+
+@scene("bundles")
+def file_with_a_damaged_authority_is_named(stage: Stage) -> None:
+    world, driver = stage.world, stage.driver()
+    begin, first, *rest = world.stranger.file.read_text().splitlines(keepends=True)
+    for what, damaged in ("bad base64", [begin, "!" + first[1:], *rest]), ("a cut certificate", [begin, first]):
+        bundle = stage.file(world.authority.file.read_text() + "".join(damaged))
+        options = {**stage.credentials(world.secure), "ca": bundle}
+        expect(error_naming_file(stage, driver, "ca", options, what), f"a bundle with {what} is taken")
 
 
 def expect_hidden(driver: Driver, *secrets: str) -> None:

@@ -21,12 +21,13 @@ DRAIN_MS = 90_000
 RENEWAL_MS = HOLD * 1000 // 3
 
 
-def expect_yielding(driver: Driver, name: str) -> None:
+def expect_yielding(driver: Driver, name: str, do: str = "acquire") -> None:
     """Fails unless the holder hears of a yield with a long drain time, and still holds the lease."""
     answer = driver.must("yielding", name=name, wait_ms=SOON * 1000)
     expect(answer["requested"], "the holder has not heard of the yield")
-    left = answer["yield_in_ms"]
-    expect(left and HOLD * 1000 < left <= DRAIN_MS, f"{left} ms are left of a drain time of {DRAIN_MS} ms")
+    if do == "acquire":
+        left = answer["yield_in_ms"]
+        expect(left and HOLD * 1000 < left <= DRAIN_MS, f"{left} ms are left of a drain time of {DRAIN_MS} ms")
     expect(driver.must("held", name=name)["held"], "the yield has ended the hold")
 
 
@@ -73,10 +74,10 @@ def holder_yields_only_with_its_consent(stage: Stage) -> None:
         name = stage.lease_name()
         driver.must(do, name=name, duration_ms=HOLD * 1000, drain_ms=DRAIN_MS, priority=1)
         expect_not_yielding(driver, name, 0)
-        rivals[name] = stage.rival(name, "rival", priority=9, preemptAfter="0s")
+        rivals[do, name] = stage.rival(name, "rival", priority=9, preemptAfter="0s")
     expect_not_yielding(driver, stubborn, RENEWAL_MS + 500)
-    for name, rival in rivals.items():
-        expect_yielding(driver, name)
+    for (do, name), rival in rivals.items():
+        expect_yielding(driver, name, do)
         expect_queue(replica, name, "rival")
         driver.must("release", name=name)
         rival.expect_granted()

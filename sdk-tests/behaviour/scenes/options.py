@@ -7,7 +7,7 @@
 - `durations`: A lease of 90.5 s in the language's own type lasts 90.5 s at the replica. A timeout in that type ends a
   call.
 - `other-variable`: With only `TENURE_ENDPOINTS` set, a warning names `TENURE_URLS`; in Rust it is the other way round.
-  The client still uses the addresses of `tenured dev`, as programs of earlier releases expect.
+  The client still uses the addresses of `tenured dev`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Holds that tell how their work went.
 
 - `result`: A release and a completion send the result that the program has set, and `get` shows it with the failures in
-  a row. A long message is cut. At a replica that refuses results, both calls succeed without one, and a successor still
-  counts.
+  a row. A long message is cut.
 - `exception`: The block form reports a success, or a failure with the type of the exception and without its text, also
   with `at_most_once`. Cancelled work has no result. In Rust the exception is a panic, and a release after
   `at_most_once` is a success.
@@ -21,7 +20,7 @@ import time
 from waiting import until
 
 from ..checks import expect, expect_equal, expect_named
-from ..driver import Json
+from ..driver import Driver, Json
 from ..rival import SOON, expect_free
 from ..stage import HOLD, LONG_MS, Stage, scene
 from ..world import Replica
@@ -61,22 +60,6 @@ def release_and_completion_send_what_the_program_has_set(stage: Stage) -> None:
     expect_done(replica, job, 1)
 
 
-@scene("result")
-def old_replica_still_completes_and_releases(stage: Stage) -> None:
-    replica, name = stage.world.plain, stage.lease_name()
-    driver = stage.connected(stage.url(stage.replica_without_results(replica).host))
-    for fields, done in ({"fail": True}, None), ({"next_due_ms": due(2)["due_ms"]}, 1):
-        driver.must("run_once", name=name, **due(1), **fields)
-        expect_free(replica, name)
-        expect_done(replica, name, done)
-    driver.must("acquire", name=name, duration_ms=LONG_MS)
-    stage.rival(name, "first")
-    heir = stage.rival(name, "heir")
-    driver.must("set_result", name=name, **FAILURE)
-    driver.must("release", name=name, successor="heir")
-    heir.expect_granted()
-
-
 @scene("exception")
 def block_tells_the_type_of_its_exception_and_never_the_text(stage: Stage) -> None:
     replica = stage.world.plain
@@ -102,13 +85,20 @@ def failures(replica: Replica, name: str) -> int:
     return int(replica.lease(name).get("results", {}).get("failures", 0))
 
 
+def fail_once(driver: Driver, name: str) -> None:
+    """Releases a hold with a failure."""
+    driver.must("acquire", name=name, duration_ms=LONG_MS)
+    driver.must("set_result", name=name, **FAILURE)
+    driver.must("release", name=name)
+
+
 @scene("success")
 def work_of_an_election_ends_the_failures_and_stores_no_other_success(stage: Stage) -> None:
     replica, name = stage.world.plain, stage.lease_name()
     driver = stage.connected(stage.direct(replica))
     driver.must("lead_once", name=name)
     expect_equal(last_result(replica, name), None, "the result under a lease without failures")
-    driver.must("lead_once", name=name, fail=True)
+    fail_once(driver, name)
     expect_equal(failures(replica, name), 1, "the failures after work that fails")
     driver.must("lead_once", name=name)
     expect_equal((last_result(replica, name), failures(replica, name)), ({}, 0), "the result and the failures")
@@ -120,7 +110,7 @@ def work_of_an_election_ends_the_failures_and_stores_no_other_success(stage: Sta
 def work_that_returns_has_succeeded_after_a_yield_but_not_after_a_loss(stage: Stage) -> None:
     replica, name = stage.world.plain, stage.lease_name()
     driver, operator = (stage.connected(stage.direct(replica)) for _ in range(2))
-    driver.must("lead_once", name=name, fail=True)
+    fail_once(driver, name)
     # Without a drain time the holder is preempted, and the cluster still takes the result of its release.
     for drain_ms, left in (0, 1), (LONG_MS, 0):
         expect_free(replica, name)

@@ -1,7 +1,7 @@
 """Work after an outage that has cost its lease, while the hold still lasts at the cluster.
 
 - `resume-election`: The candidate releases that hold once a replica answers, and leads again. An error that its work
-  throws after the loss counts as the loss, and does not end the candidate.
+  throws after the loss does not end the candidate, which then waits behind that hold, because the work may still run.
 - `resume-shards`: A lost shard that the program releases during the outage comes back after it.
 """
 
@@ -11,9 +11,9 @@ import time
 
 from waiting import until
 
-from ..checks import Failure, expect
+from ..checks import Failure, expect, expect_equal
 from ..outage import AFTER_LOSS, SHORT, TIMEOUT, expect_resumed, granted_token, outage
-from ..rival import SOON
+from ..rival import SOON, expect_queue
 from ..stage import Stage, scene
 
 
@@ -22,13 +22,19 @@ def candidate_releases_its_lost_hold_and_leads_again(stage: Stage, work: str) ->
     replica, name = stage.world.plain, stage.lease_name()
     relay = stage.relay(replica)
     driver = stage.connected(stage.url(relay.host), timeout_ms=TIMEOUT * 1000)
-    driver.send("lead", name=name, duration_ms=SHORT * 1000, fail=work == "fails")
+    driver.send("lead", name=name, holder="web-1", duration_ms=SHORT * 1000, fail=work == "fails")
     token = granted_token(replica, name)
     with outage(stage, relay, token):
         time.sleep(SHORT + AFTER_LOSS)
     if driver.has_answered():
         raise Failure(f"the loss has ended the candidate: {driver.answer()}")
-    expect_resumed(replica, name, token)
+    # Rust's work fails by returning an error, so it has ended as a whole.
+    if work == "fails" and stage.sdk != "rust":
+        expect_queue(replica, name, "web-1")
+        expect_equal(int(replica.lease(name)["token"]), token, "the token after the work has failed")
+        replica.post(f"namespaces/default/leases/{name}/revoke", {"token": token})
+    else:
+        expect_resumed(replica, name, token)
     driver.success("lead")
 
 

@@ -6,8 +6,7 @@
 - `once-block`: The block form completes and releases after work that ends normally, and only releases after work that
   fails. With `at_most_once` the run is done before the program gets it. `complete` fails after a revocation, and the
   run is then lost and not done.
-- `once-refused`: A due time that is an hour ahead is refused: `due`. Without a replica, every SDK names a `limit`. At
-  an old replica the call holds nothing: `too old`.
+- `once-refused`: A due time that is an hour ahead is refused: `due`. Without a replica, every SDK names a `limit`.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ import time
 
 from waiting import until
 
-from ..checks import expect, expect_equal, expect_named, expect_too_old
+from ..checks import expect, expect_equal, expect_named
 from ..driver import Json
 from ..rival import SOON, expect_free, expect_queue
 from ..stage import LONG_MS, Stage, scene
@@ -111,12 +110,7 @@ def call_fails_clearly_and_holds_nothing(stage: Stage) -> None:
     driver = stage.connected(stage.url(stage.relay().host), timeout_ms=1000)
     expect_named(driver.must_fail("once", name=name, limit=2, **due(1)), "limit")
 
-    # The calls have more time than their answers, so they fail only if the SDK does not try again.
+    # The call has more time than its answer, so it fails only if the SDK does not try again.
     driver.must("connect", urls=[stage.direct(replica)], timeout_ms=LONG_MS)
     expect_named(driver.must_fail("once", name=name, due_ms=int(time.time()) * 1000 + HOUR_MS), "due")
     expect(not replica.lease(name), "a call with a wrong due time has made the lease")
-    for drops in False, True:
-        name = stage.lease_name()
-        driver.must("connect", urls=[stage.url(stage.old_replica(replica, drops=drops).host)], timeout_ms=LONG_MS)
-        expect_too_old(driver.must_fail("once", name=name, **due(1)))
-        expect_free(replica, name)

@@ -12,14 +12,14 @@
   because it could not claim its shards, joins again.
 - `shards-refused`: Another count, a plain request for a group, and a worker for a lease in plain use fail without
   another attempt: `SHARDS_MISMATCH`. Without a replica, every SDK names a `count` of 0 or 131,073, a `limit` and a
-  `priority`. At an old replica a join holds nothing: `too old`.
+  `priority`.
 """
 
 from __future__ import annotations
 
 from waiting import until
 
-from ..checks import expect, expect_equal, expect_named, expect_too_old
+from ..checks import expect, expect_equal, expect_named
 from ..driver import Driver, Json
 from ..rival import SOON, expect_free, expect_queue
 from ..stage import HOLD, LONG_MS, Stage, scene
@@ -194,8 +194,3 @@ def join_fails_clearly_and_holds_nothing(stage: Stage) -> None:
     expect_named(driver.must_fail("acquire", name=group, wait_ms=LONG_MS), "SHARDS_MISMATCH")
     expect_named(driver.must_fail("join", name=plain, count=4), "SHARDS_MISMATCH")
     expect_queue(replica, group, "rival")
-    for drops in False, True:
-        name = stage.lease_name()
-        driver.must("connect", urls=[stage.url(stage.old_replica(replica, drops=drops).host)], timeout_ms=LONG_MS)
-        expect_too_old(driver.must_fail("join", name=name, count=4, **LASTING))
-        expect_free(replica, name)

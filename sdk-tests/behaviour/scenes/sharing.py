@@ -1,4 +1,4 @@
-"""Leases with several holders, holders with several leases, and replicas that know neither.
+"""Leases with several holders, and holders with several leases.
 
 - `semaphore`: The weights of the holders stay within the smallest limit. Each gets the lowest free number and a larger
   token, also from the queue, and a list shows them. An exclusive request fails until all have released.
@@ -8,13 +8,11 @@
   order. A denial, a timeout and a refusal leave no hold and no waiter. An empty list is refused, and so is a lease that
   is named twice, by its name. A yield of a lease that it has makes the call release that lease, leave its queue, and
   begin again.
-- `old-replica`: A relay refuses or drops the fields that the release 0.1.1 does not know. A request with a limit, as a
-  reader or with a priority fails without another attempt, and holds nothing: `too old`. Other requests succeed.
 """
 
 from __future__ import annotations
 
-from ..checks import expect, expect_equal, expect_named, expect_too_old
+from ..checks import expect, expect_equal, expect_named
 from ..driver import Driver, Json
 from ..rival import expect_free, expect_queue
 from ..stage import HOLD, LONG_MS, Stage, scene
@@ -141,30 +139,3 @@ def writer_waits_only_for_the_readers_before_it(stage: Stage) -> None:
     expect_queue(replica, name, "late")
     driver.must("release", name=name)
     expect_rising(*(reader["token"] for reader in readers), writer.token, early.token, token, late.expect_granted())
-
-
-@scene("old-replica")
-def call_fails_clearly_and_holds_nothing(stage: Stage) -> None:
-    replica, driver = stage.world.plain, stage.driver()
-    requests: list[tuple[str, Json]] = [
-        ("acquire", {"limit": 2}),
-        ("acquire", {"shared": True}),
-        ("acquire", {"priority": 5}),
-        ("campaign", {"priority": 5}),
-    ]
-    for drops in False, True:
-        driver.must("connect", urls=[stage.url(stage.old_replica(replica, drops=drops).host)], timeout_ms=LONG_MS)
-        for do, options in requests:
-            name = stage.lease_name()
-            # The call has more time than its answer, so it fails only if the SDK does not try again.
-            expect_too_old(driver.must_fail(do, name=name, duration_ms=LONG_MS, **options))
-            expect_free(replica, name)
-        names = sorted([stage.lease_name(), stage.lease_name()])
-        driver.must_fail("acquire_all", leases=wanted(names[0]) + wanted(names[1], limit=2), wait_ms=LONG_MS)
-        for name in names:
-            expect_free(replica, name)
-        for do in "acquire", "campaign":
-            name = stage.lease_name()
-            driver.must(do, name=name, duration_ms=LONG_MS)
-            driver.must("release", name=name)
-            expect_free(replica, name)

@@ -1,4 +1,4 @@
-"""The driver for the suite of behaviour, whose protocol is in sdk-tests/README.md."""
+"""The driver for the suite of behaviour, whose protocol is in sdk-tests/behaviour/driver.py."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import asyncio
 import itertools
 import json
 import sys
+import threading
 import traceback
-from concurrent.futures import CancelledError
+from concurrent.futures import CancelledError, Future
 from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 from typing import Any
@@ -43,11 +44,36 @@ class WorkFailed(Exception):
     """The failure of work that is told to fail."""
 
 
+class Candidate:
+    """A call of `run_until` in the background, whose work returns only at the release."""
+
+    def __init__(self, election: tenure.Election) -> None:
+        self._shutdown, self._elected = threading.Event(), Future[tenure.Term]()
+        self._thread = threading.Thread(target=self._run, args=(election,), daemon=True)
+        self._thread.start()
+        self.term = self._elected.result()
+
+    def release(self) -> None:
+        self._shutdown.set()
+        self._thread.join()
+
+    def _run(self, election: tenure.Election) -> None:
+        try:
+            election.run_until(self._shutdown, self._work)
+        except Exception as error:
+            self._elected.set_exception(error)
+
+    def _work(self, term: tenure.Term) -> None:
+        self._elected.set_result(term)
+        self._shutdown.wait()
+
+
 class Driver:
     """The client and the leases. Each public method is a command."""
 
     def __init__(self) -> None:
         self.leases: dict[str, tenure.Lease] = {}
+        self.candidates: dict[str, Candidate] = {}
         self.groups: dict[str, tenure.ShardGroup] = {}
         self.runs: dict[str, tenure.Run] = {}
 
@@ -62,8 +88,7 @@ class Driver:
     def acquire(self, command: Json) -> Json:
         lease = self.client.lease(command["name"], timeout=wait_of(command), **options_of(command)).__enter__()
         self.leases[command.get("as", command["name"])] = lease
-        # The leases of a release have no number.
-        return {"token": lease.token, "number": getattr(lease, "number", None)}
+        return {"token": lease.token, "number": lease.number}
 
     def acquire_all(self, command: Json) -> Json:
         locks = [self.client.lease(wanted["name"], **options_of(wanted)) for wanted in command["leases"]]
@@ -72,32 +97,37 @@ class Driver:
         self.leases.update((lease.name, lease) for lease in leases)
         return {"tokens": [lease.token for lease in leases]}
 
+    def _election(self, command: Json) -> tenure.Election:
+        return self.client.election(command["name"], **options_of(command))
+
     def campaign(self, command: Json) -> Json:
-        lease = self.client.election(command["name"], **options_of(command)).campaign()
-        self.leases[command.get("as", command["name"])] = lease
-        return {"token": lease.token}
+        candidate = self.candidates[command["name"]] = Candidate(self._election(command))
+        return {"token": candidate.term.token}
 
     def lead(self, command: Json) -> Json:
         terms = itertools.count()
 
-        def work(lease: tenure.Lease) -> None:
-            if next(terms) == 0 and lease.lost.wait() and command.get("fail"):
+        def work(term: tenure.Term) -> None:
+            if next(terms) == 0 and term.cancelled.wait() and command.get("fail"):
                 raise WorkFailed("the work fails, as the command asks")
 
-        self.client.election(command["name"], **options_of(command)).run(work)
+        self._election(command).run_until(threading.Event(), work)
         return {}
 
     def lead_once(self, command: Json) -> Json:
-        # `run` would campaign again after a loss, so this is the block that it has for one term.
-        lease = self.client.election(command["name"], **options_of(command)).campaign()
-        with suppress(WorkFailed, tenure.LeaseLost), lease:
+        shutdown = threading.Event()
+
+        def work(term: tenure.Term) -> None:
             if command.get("until_stopped"):
-                lease.yield_requested.wait()
-            if command.get("fail"):
-                raise WorkFailed("the work fails, as the command asks")
+                term.cancelled.wait()
+            shutdown.set()
+
+        self._election(command).run_until(shutdown, work)
         return {}
 
     def held(self, command: Json) -> Json:
+        if candidate := self.candidates.get(command["name"]):
+            return {"held": candidate.term.is_leader}
         return {"held": self.leases[command["name"]].valid}
 
     def lost(self, command: Json) -> Json:
@@ -105,12 +135,14 @@ class Driver:
         return {"lost": lease.lost.wait(wait_of(command)), "reason": lease.lost_reason}
 
     def yielding(self, command: Json) -> Json:
+        if candidate := self.candidates.get(command["name"]):
+            return {"requested": candidate.term.cancelled.wait(wait_of(command))}
         lease = self.leases[command["name"]]
         requested, left = lease.yield_requested.wait(wait_of(command)), lease.yield_in
         return {"requested": requested, "yield_in_ms": None if left is None else left * 1e3}
 
     def release(self, command: Json) -> Json:
-        self.leases[command["name"]].release(**options_of(command))
+        (self.candidates.pop(command["name"], None) or self.leases[command["name"]]).release(**options_of(command))
         return {}
 
     def set_result(self, command: Json) -> Json:

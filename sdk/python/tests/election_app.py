@@ -19,15 +19,10 @@ from contextlib import suppress
 import tenure
 
 STEP = int(os.environ.get("ELECTION_STEP_MS", "10")) / 1000
-STYLE, URLS, NAME, HOLDER, DURATION_MS, FAULT, *CALLS = sys.argv[1:]
-RELEASED = CALLS == ["released"]
+STYLE, URLS, NAME, HOLDER, DURATION_MS, FAULT = sys.argv[1:]
 DURATION = int(DURATION_MS) / 1000
-IS_SAFE = not RELEASED and "release_on_error" in tenure.LeaseOptions.__annotations__
-OPTIONS = {"holder": HOLDER, "duration": DURATION, **({"release_on_error": False} if IS_SAFE else {})}
-RUN_OPTIONS = {"campaign_again": False} if IS_SAFE else {}
-HAS_STATES = not RELEASED and hasattr(tenure.Watch, "next_state")
 # True if SIGTERM interrupts the main call, because that takes no shutdown event.
-IS_INTERRUPTED = bool(CALLS) or FAULT in ("observe", "lock")
+IS_INTERRUPTED = FAULT in ("observe", "lock")
 # Calls of this library keep the GIL.
 LIBC = ctypes.PyDLL(None)
 
@@ -116,76 +111,50 @@ async def work_until_cancelled(token: int) -> None:
         await asyncio.sleep(STEP)
 
 
-def inject_fault(lease, elected: float, step=step) -> None:
-    if FAULT == "panic":
-        threading.Thread(target=uninterruptible_step, args=(lease.token,), daemon=False).start()
+def inject_fault(term, elected: float, step) -> None:
+    if FAULT in ("panic", "leak"):
+        threading.Thread(target=uninterruptible_step, args=(term.token,), daemon=False).start()
         time.sleep(0.1)
+    if FAULT == "panic":
         raise RuntimeError("the work has failed")
     if FAULT == "block" and time.monotonic() - elected > 0.3:
         # No other thread gets the GIL, so the renewals stop too.
         sys.setswitchinterval(1000)
-        while step(lease):
+        while step(term):
             LIBC.usleep(int(STEP * 1e6))
 
 
-def work(lease: tenure.Lease) -> None:
-    elected = time.monotonic()
-    if FAULT == "full-heap":
-        return work_until_notified(lease.token, lease.lost.wait)
+def work_under_lock(lease: tenure.Lease) -> None:
     while step(lease) and not lease.yield_requested.is_set():
-        inject_fault(lease, elected)
-        if FAULT == "close":
-            uninterruptible_step(lease.token, DURATION / 5)
         time.sleep(STEP)
-    if FAULT == "slow-stop":
-        say("stopping")
-        time.sleep(DURATION / 2)
 
 
-async def async_work(lease: tenure.aio.Lease) -> None:
-    elected = time.monotonic()
-    try:
-        if FAULT == "full-heap":
-            await work_until_cancelled(lease.token)
-        while step(lease):
-            inject_fault(lease, elected)
-            if FAULT == "close":
-                await async_step(lease.token)
-            await asyncio.sleep(STEP)
-    finally:
-        if FAULT == "slow-stop":
-            say("stopping")
-            end = time.monotonic() + DURATION / 2
-            while time.monotonic() < end:
-                with suppress(asyncio.CancelledError):
-                    await asyncio.sleep(STEP)
+async def async_work_under_lock(lease: tenure.aio.Lease) -> None:
+    while step(lease):
+        await asyncio.sleep(STEP)
 
 
-def show(leader: tenure.Leader | None, is_current: bool = True) -> None:
+def show(leader: tenure.Leader | None, is_current: bool) -> None:
     now = time.time_ns() // 1000
     say(f"sees {now} {leader.token if leader else 0}" if is_current else f"unknown {now}")
 
 
 def observe(watch: tenure.Watch[tenure.Leader | None]) -> None:
     say("observing")
-    while HAS_STATES:
+    while True:
         state = watch.next_state()
         show(state.value, state.is_current)
-    for leader in watch:
-        show(leader)
 
 
 async def async_observe(watch: tenure.aio.Watch[tenure.Leader | None]) -> None:
     say("observing")
-    while HAS_STATES:
+    while True:
         state = await watch.next_state()
         show(state.value, state.is_current)
-    async for leader in watch:
-        show(leader)
 
 
 def report_guard(election) -> None:
-    """Starts to print each change of `guarded` in the status, if there is a guard and the SDK knows of guards."""
+    """Starts to print each change of `guarded` in the status, if there is a guard."""
 
     def report() -> None:
         shown = False
@@ -196,11 +165,11 @@ def report_guard(election) -> None:
                     say("guarded" if shown else "unguarded")
             time.sleep(0.01)
 
-    if os.environ.get("TENURE_GUARD") and "guarded" in tenure.LeaseOptions.__annotations__:
+    if os.environ.get("TENURE_GUARD"):
         threading.Thread(target=report, daemon=True).start()
 
 
-class NewCall:
+class Candidate:
     """The election with `run_until`, which has no options but the holder, and those that the fault is about."""
 
     def __init__(self, client) -> None:
@@ -221,6 +190,8 @@ class NewCall:
             return work_until_notified(term.token, term.cancelled.wait)
         while self.step(term):
             inject_fault(term, elected, self.step)
+            if FAULT == "leak":
+                return
             if FAULT == "close":
                 uninterruptible_step(term.token, DURATION / 5)
             time.sleep(STEP)
@@ -269,15 +240,8 @@ def main() -> None:
         say("campaigning")
         while FAULT == "lock":
             with suppress(tenure.LeaseLost), client.lease(NAME, holder=HOLDER, duration=DURATION) as lease:
-                work(lease)
-        if CALLS:
-            report_guard(election := client.election(NAME, **OPTIONS))
-        while CALLS:
-            with suppress(tenure.LeaseLost):
-                election.run(work, **RUN_OPTIONS)
-            if FAULT == "close":
-                return
-        app = NewCall(client)
+                work_under_lock(lease)
+        app = Candidate(client)
         try:
             app.election.run_until(shutdown, app.work, **app.options)
         except tenure.StillRunning:
@@ -302,15 +266,8 @@ async def async_main() -> None:
         while FAULT == "lock":
             with suppress(tenure.LeaseLost):
                 async with client.lease(NAME, holder=HOLDER, duration=DURATION) as lease:
-                    await async_work(lease)
-        if CALLS:
-            report_guard(election := client.election(NAME, **OPTIONS))
-        while CALLS:
-            with suppress(tenure.LeaseLost):
-                await election.run(async_work, **RUN_OPTIONS)
-            if closing:
-                return
-        app = NewCall(client)
+                    await async_work_under_lock(lease)
+        app = Candidate(client)
         try:
             await app.election.run_until(shutdown, app.async_work, **app.options)
         except tenure.StillRunning:
