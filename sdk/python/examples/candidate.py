@@ -5,6 +5,7 @@ Usage: candidate.py URLS NAMESPACE NAME HOLDER SECONDS
 """
 
 import sys
+import threading
 import time
 
 import tenure
@@ -13,14 +14,14 @@ REPORT_INTERVAL = 0.05
 RETRY_DELAY = 0.2
 
 
-def report(lease: tenure.Lease) -> None:
-    while True:
+def report(term: tenure.Term) -> None:
+    while not term.cancelled:
         # The wall clock is read first, so that a pause between the two lines cannot lengthen the belief.
         now = time.time_ns() // 1000
-        remaining = lease.remaining()
+        remaining = term.remaining()
         if remaining <= 0:
             return
-        print(f"LEADS {now} {now + int(remaining * 1e6)} {lease.token}\n", end="", flush=True)
+        print(f"LEADS {now} {now + int(remaining * 1e6)} {term.token}\n", end="", flush=True)
         time.sleep(REPORT_INTERVAL)
 
 
@@ -31,7 +32,7 @@ def main() -> None:
     election = tenure.Client(urls, namespace=namespace).election(name, holder=holder, duration=float(seconds))
     while True:
         try:
-            report(election.campaign())
+            election.run_until(threading.Event(), report)
         except tenure.TenureError as error:
             print(error, file=sys.stderr)
             time.sleep(RETRY_DELAY)

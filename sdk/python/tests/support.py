@@ -1,5 +1,6 @@
 """Helpers that wait, freeze replicas and disturb connections."""
 
+import queue
 import signal
 import socket
 import socketserver
@@ -19,6 +20,17 @@ until = partial(waiting.until, seconds=TIMEOUT, pause=0.05)
 
 def queue_of(client, name):
     return [waiter.holder for waiter in client.get(name, queue=True).queue if not waiter.detached]
+
+
+def start_term(election):
+    """Runs an election in the background until it leads. Returns a function that shuts it down, and waits for that."""
+    shutdown, terms = threading.Event(), queue.Queue()
+    running = threading.Thread(
+        target=election.run_until, args=(shutdown, lambda term: terms.put(term) or term.cancelled.wait()), daemon=True
+    )
+    running.start()
+    terms.get(timeout=TIMEOUT)
+    return lambda: shutdown.set() or running.join(TIMEOUT)
 
 
 def follower_first(cluster):

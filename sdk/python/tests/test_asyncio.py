@@ -87,23 +87,22 @@ def test_the_recipes_work_with_await(run):
         election = client.election("a", data="old")
 
         @client.singleton("b")
-        async def work(lease):
-            assert (await changes.next()).data == b"old" and await work(lease) is None
-            await lease.publish("new")
-            assert await changes.next() == await election.leader() == tenure.Leader(lease.holder, b"new", lease.token)
-            return tenure.current_lease().name
+        async def work(term):
+            assert (await changes.next()).data == b"old" and await work(term) is None
+            await term.publish("new")
+            assert await changes.next() == await election.leader() == tenure.Leader(term.holder, b"new", term.token)
+            assert tenure.current_lease().name == "b" and not await term.lost.wait(0)
 
         async with election.observe() as changes:
             assert await changes.next() is None
             with pytest.raises(asyncio.TimeoutError):
                 await asyncio.wait_for(changes.next(), 0.05)
-            assert await election.run(work) == "b"
+            await election.run_until(asyncio.Event(), work)
             assert await changes.next() is None
-        async with client.shards("g", 2, holder="m") as shards, client.members("g").watch() as views:
+        async with client.members("g").member("m"), client.members("g").watch() as views:
             async for view in views:
                 assert view == {"m": b""}
                 views.close()
-            until(lambda: list(shards.owned()) == [0, 1])
 
     run(test)
 

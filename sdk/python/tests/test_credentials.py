@@ -36,14 +36,13 @@ def test_credentials_from_memory_beat_the_environment(secure, monkeypatch):
         assert "secret" not in str(error.value)
 
 
-@pytest.mark.parametrize("call", ["campaign", "run_until"])
-def test_a_standby_survives_a_late_token_but_a_newcomer_fails_at_once(secure, pool, call):
+def test_a_standby_survives_a_late_token_but_a_newcomer_fails_at_once(secure, pool):
     tokens = [secure.token]
     leader = tenure.Client(secure.urls, **pems(secure))
     with leader, tenure.Client(secure.urls, ca=secure.secrets / "ca.pem", token=lambda: tokens[-1]) as client:
 
         def lead(election):
-            return election.campaign() if call == "campaign" else election.run_until(threading.Event(), id)
+            return election.run_until(threading.Event(), id)
 
         with leader.lease("a"):
             election = client.election("a")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from mock_guard import MockGuard
-from support import TIMEOUT, frozen, queue_of, until
+from support import TIMEOUT, frozen, queue_of, start_term, until
 
 import tenure
 from tenure._core import guard as module
@@ -102,7 +102,7 @@ def test_the_add_precedes_the_request_and_has_its_id(guard, pool):
 
 
 def test_each_kind(guard, client, namespace):
-    client.election("election").campaign().release()
+    start_term(client.election("election"))()
     client.lease("permit", limit=2).acquire().release()
     client.lease("reader", shared=True).acquire().release()
     for lease in client.acquire_all([client.lease("set-a"), client.lease("set-b")]):
@@ -164,13 +164,11 @@ def test_a_lease_that_cannot_be_renewed_is_dropped(guard, client, cluster):
 def test_exclusions(guard, client, namespace):
     client.lease("lock", guarded=False).acquire()
     election = client.election("election", guarded=False)
-    election.campaign()
+    start_term(election)
     client.lease("reclaimed", holder="me", reclaim=True).acquire()
     client.shard_group("reclaiming", 1, holder="me", reclaim=True).next(TIMEOUT)
     client.shard_group("group", 1, guarded=False).next(TIMEOUT)
     with client.heartbeat(namespace, guarded=False), client.once("job", datetime.now(timezone.utc), guarded=False):
-        pass
-    with client.shards("members", 1, reclaim=True):
         pass
     assert added_names(client, guard) == []
     until(lambda: client.election("other").status().guarded)
@@ -198,7 +196,7 @@ def test_nothing_happens_without_the_variable(guard, connect, monkeypatch, caplo
     monkeypatch.setenv("TENURE_GUARD", "")
     client = connect()
     election = client.election("a")
-    election.campaign()
+    start_term(election)
     assert (client._session.guard, election.status().guarded, guard.connections) == (None, False, [])
     # The guard of an earlier test may still log that it is gone.
     assert "The guard at ''" not in caplog.text
@@ -218,7 +216,7 @@ def test_an_unusable_path_is_logged_once(path, connect, monkeypatch, warnings, n
 def test_a_late_or_restarted_guard_gets_the_open_requests(start, client, warnings):
     client.lease("released").acquire().release()
     election = client.election("a")
-    election.campaign()
+    start_term(election)
     assert not election.status().guarded
     first = start()
     until(lambda: election.status().guarded and first.having("add"))
@@ -236,7 +234,7 @@ def test_the_newest_status_counts_and_a_refusal_is_logged_once(start, client, wa
     refusal = b'{"guarded":false,"reason":"no\\nproof"}\n'
     guard = start(refusal * 2)
     election = client.election("a")
-    election.campaign()
+    start_term(election)
     until(warnings)
     assert not election.status().guarded
     junk = b'\xff\n[]\n{"guarded":0}\n' + b"[" * 4000 + b"\n" + b" " * 9000 + refusal
@@ -264,12 +262,12 @@ def test_a_burst_arrives_whole_and_the_limit_holds(guard, client, warnings):
     registrations = flood(client, module.MAX_OPEN + 2)
     until(lambda: len(guard.open_ids()) == 10_000 and client.election("other").status().guarded)
     election = client.election("over")
-    lease = election.campaign()
+    stop = start_term(election)
     assert not election.status().guarded
     assert len([message for message in warnings() if "limit" in message]) == 1
-    lease.release()
+    stop()
     client._session.soon(registrations[0].drop)
-    election.campaign()
+    start_term(election)
     until(lambda: election.status().guarded and guard.lines[-1].get("name") == "over")
 
 

@@ -1,4 +1,4 @@
-"""The holder report of each release, as a mock replica sees it. Like an old replica, the mock ignores the header."""
+"""The holder report of each release, as a mock replica sees it."""
 
 import asyncio
 import itertools
@@ -191,7 +191,7 @@ def test_a_grant_that_the_application_never_received_has_no_report(replica, clie
     assert replica.report() == {}
 
 
-@pytest.mark.parametrize("form", ["release", "block", "run"])
+@pytest.mark.parametrize("form", ["release", "block"])
 def test_a_holder_that_has_heard_of_a_yield_request_has_yielded(replica, client, form):
     def work(lease):
         assert lease.yield_requested.wait(TIMEOUT)
@@ -201,12 +201,9 @@ def test_a_holder_that_has_heard_of_a_yield_request_has_yielded(replica, client,
     if form == "release":
         work(lease := client.lease("a", **EAGER).acquire())
         lease.release()
-    elif form == "block":
+    else:
         with client.lease("a", **EAGER) as lease:
             work(lease)
-    else:
-        with pytest.raises(tenure.LeaseLost):
-            client.election("a", **EAGER).run(work, campaign_again=False)
     assert replica.report() == {"cause": "YIELDED"}
 
 

@@ -128,7 +128,7 @@ def test_edits_change_only_what_they_name(client, monkeypatch):
 
 def test_wrong_calls_say_what_is_wrong(client):
     with pytest.raises(tenure.Misuse, match="name"):
-        client.election("No/name").campaign()
+        client.election("No/name").run_until(threading.Event(), pytest.fail)
     with pytest.raises(tenure.Misuse, match="renew_every"):
         client.lease("a", renew_every=14)
     with pytest.raises(TypeError, match="ttl"):
@@ -141,20 +141,6 @@ def test_a_singleton_is_skipped_while_it_runs(client):
         return tenure.current_lease().name, job()
 
     assert job() == job() == ("a", None)
-
-
-def test_an_election_runs_the_work_again_after_a_loss(client):
-    election, tokens = client.election("a", renew_every=0.1), []
-
-    def work(lease):
-        tokens.append(lease.token)
-        if len(tokens) == 1:
-            client.revoke("a")
-            lease.lost.wait()
-        return election.leader()
-
-    assert election.run(work).token == tokens[1]
-    assert election.leader() is None and client.get("a").labels == {"tenure.dev/kind": "election"}
 
 
 def test_a_heartbeat_comes_back_but_does_not_fight_for_its_name(client, namespace):
@@ -170,21 +156,3 @@ def test_a_heartbeat_comes_back_but_does_not_fight_for_its_name(client, namespac
             until(lambda: old.lease)
             assert client.get("n").data == b"new"
         assert any(view[0].condition == "LEFT" for view in views)
-
-
-def test_shards_move_without_ever_having_two_owners(client):
-    with client.shards("g", 8, holder="a") as first:
-        until(lambda: len(first.owned()) == 8)
-        before = first.owned()
-        with client.shards("g", 8, holder="b") as second:
-
-            def divided():
-                taken = second.owned()
-                assert not any(before[shard].valid for shard in taken)
-                return taken and len(taken) + len(first.owned()) == 8
-
-            until(divided)
-            assert {lease.token for lease in first.owned().values()} < {lease.token for lease in before.values()}
-            assert list(client.members("g").view()) == ["a", "b"]
-        until(lambda: len(first.owned()) == 8)
-    assert not any(lease.held for lease in client.list())

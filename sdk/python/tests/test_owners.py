@@ -131,7 +131,7 @@ def test_a_program_that_ends_releases_only_if_it_asks_for_that(python, client, n
     code = f"""if True:
         import tenure
         client = tenure.Client(namespace={namespace!r}, {option})
-        client.election("a", duration=600).campaign()
+        client.lease("a", duration=600).acquire()
         client.heartbeat("b", namespace={namespace!r}, duration=600).start()
     """
     assert python("-c", code).wait(TIMEOUT) == 0

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+import threading
 from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 
@@ -33,7 +34,7 @@ def test_each_form_of_a_block_ends_the_failures_and_stores_no_other_success(clie
         if form == "decorator":
             client.singleton("a")(lambda: None)()
         elif form == "election":
-            client.election("a").run(lambda _: None)
+            client.election("a").run_until(threading.Event(), lambda _: None)
         elif form == "asyncio":
             asyncio.run(in_asyncio())
         else:

@@ -9,7 +9,7 @@ import time
 from contextlib import suppress
 
 import pytest
-from support import TIMEOUT, queue_of, until
+from support import TIMEOUT, proxy, queue_of, until
 
 import tenure
 
@@ -63,6 +63,18 @@ def test_work_that_ends_by_itself_ends_the_call_and_only_a_return_releases(clien
     assert first_end(client, "b") == "EXPIRED"
 
 
+def test_no_term_begins_after_the_shutdown_is_set(client, shutdown, monkeypatch):
+    monkeypatch.setattr(tenure._sync.term, "SHUTDOWN_POLL_INTERVAL", TIMEOUT)
+
+    def work(term):
+        assert not shutdown.is_set()
+        client.revoke("a")
+        term.cancelled.wait()
+
+    client.election("a", renew_every=0.1).run_until(shutdown, work, on_stopped=shutdown.set)
+    assert len(client.history("a")) == 1
+
+
 def test_a_standby_leaves_the_queue_at_a_shutdown_and_at_a_close(client, connect, pool, shutdown):
     with client.lease("a"):
         other = connect()
@@ -72,7 +84,42 @@ def test_a_standby_leaves_the_queue_at_a_shutdown_and_at_a_close(client, connect
             assert election.status().state == "campaigning"
             stop()
             assert running.result(TIMEOUT) is None
-            until(lambda: not client.get("a", queue=True).queue)
+            assert not client.get("a", queue=True).queue
+
+
+def test_a_standby_returns_only_after_the_cluster_has_dropped_its_request(cluster, client, connect, pool, shutdown):
+    responds = threading.Event()
+    responds.set()
+    with client.lease("a"), proxy(cluster.urls[0], lambda piece: responds.wait(TIMEOUT) and piece) as url:
+        running = pool.submit(connect(url).election("a").run_until, shutdown, pytest.fail)
+        until(lambda: queue_of(client, "a"))
+        responds.clear()
+        shutdown.set()
+        until(lambda: not client.get("a", queue=True).queue)
+        assert not running.done()
+        responds.set()
+        running.result(TIMEOUT)
+
+
+def test_a_term_names_its_result_and_its_successor(client, pool, shutdown):
+    waiters = []
+
+    def work(term):
+        for holder in "first", "second":
+            waiters.append(pool.submit(client.lease("a", holder=holder).acquire))
+            until(lambda holder=holder: holder in queue_of(client, "a"))
+        assert 0 < term.remaining() < 600 and term.yield_in is None and term.namespace == client.namespace
+        client.request_yield("a", drain=300)
+        assert term.cancelled.wait(TIMEOUT) and 100 < term.yield_in <= 300 and not term.lost
+        pytest.raises(tenure.Misuse, term.set_successor, "x" * 257)
+        term.set_successor("second")
+        term.set_result(tenure.HoldResult.failure(3, "no rows"))
+        shutdown.set()
+
+    client.election("a", duration=600, renew_every=0.1).run_until(shutdown, work)
+    assert waiters[1].result(TIMEOUT) and not waiters[0].done()
+    assert client.history("a")[-1].result == tenure.HoldResult.failure(3, "no rows")
+    assert client.get("a").labels == {"tenure.dev/kind": "election"}
 
 
 def test_stuck_work_fails_the_liveness_check_and_delays_the_next_campaign(client, pool, shutdown):
@@ -138,6 +185,7 @@ def test_wrong_arguments_are_rejected(client, shutdown):
     ):
         with pytest.raises(tenure.Misuse, match=text):
             run_until(*arguments, **options)
+    pytest.raises(tenure.Misuse, client.election, "a", release_on_error=False).match("leave release_on_error out")
     assert client.get("a") is None
 
 
@@ -161,7 +209,7 @@ tenure.Client(namespace=os.environ["NAMESPACE"]).election("a").run_until(threadi
     assert first_end(client) == "RELEASED"
 
 
-@pytest.mark.parametrize("call", ["run", "singleton"])
+@pytest.mark.parametrize("call", ["run_until", "singleton"])
 def test_close_releases_after_the_work_and_other_leases_meanwhile(client, connect, pool, call):
     own, started, finish = connect(), threading.Event(), threading.Event()
 
@@ -170,9 +218,10 @@ def test_close_releases_after_the_work_and_other_leases_meanwhile(client, connec
         finish.wait(TIMEOUT)
 
     options = {"duration": 60, "stop_before": 0.1}
-    pool.submit(
-        own.singleton("a", **options)(work) if call == "singleton" else lambda: own.election("a", **options).run(work)
-    )
+    if call == "singleton":
+        pool.submit(own.singleton("a", **options)(work))
+    else:
+        pool.submit(own.election("a", duration=60, stop_before=5).run_until, threading.Event(), work)
     own.lease("b", **options).acquire()
     assert started.wait(TIMEOUT)
     closing = pool.submit(own.close)

@@ -131,7 +131,7 @@ def test_a_wrong_argument_is_refused_by_its_name(client, option, options):
 
 
 def test_what_has_one_holder_refuses_a_share(client):
-    for make in client.election, client.heartbeat, lambda name, **options: client.shards(name, 2, **options).start():
+    for make in client.election, client.heartbeat, lambda name, **options: client.shard_group(name, 2, **options):
         pytest.raises(tenure.Misuse, make, "a", limit=2).match("leave limit out")
         pytest.raises(tenure.Misuse, make, "a", shared=True).match("leave shared out")
 

@@ -30,15 +30,16 @@ LAZY = pytest.mark.parametrize("lazy", [coroutine, generator, async_generator])
 @LAZY
 def test_a_lazy_function_is_refused_before_the_campaign(client, lazy):
     with pytest.raises(tenure.Misuse, match="after the release"):
-        client.election("a").run(lazy)
+        client.election("a").run_until(threading.Event(), lazy)
     assert client.get("a") is None
 
 
 def test_a_hidden_coroutine_is_refused_for_threads(client):
-    for run in lambda: client.election("a").run(lambda _: coroutine()), client.singleton("a")(lambda: coroutine()):
-        with pytest.raises(tenure.Misuse, match="after the release"):
-            run()
-        assert not client.get("a").held
+    with pytest.raises(tenure.Misuse, match="after the release"):
+        client.singleton("a")(lambda: coroutine())()
+    assert not client.get("a").held
+    with pytest.raises(tenure.Misuse, match="after the release"):
+        client.election("a").run_until(threading.Event(), lambda _: coroutine())
 
 
 def test_a_returned_coroutine_is_refused_for_asyncio(cluster, namespace):
@@ -47,7 +48,7 @@ def test_a_returned_coroutine_is_refused_for_asyncio(cluster, namespace):
 
     async def main():
         async with tenure.aio.Client(cluster.urls, namespace=namespace) as client:
-            for run in lambda: client.election("a").run(work), client.singleton("a")(work):
+            for run in lambda: client.election("b").run_until(asyncio.Event(), work), client.singleton("a")(work):
                 with pytest.raises(tenure.Misuse, match="after the release"):
                     await run()
 
@@ -56,25 +57,25 @@ def test_a_returned_coroutine_is_refused_for_asyncio(cluster, namespace):
 
 def test_a_returned_generator_is_a_result(client, tmp_path):
     (tmp_path / "made.csv").touch()
-    assert [file.name for file in client.election("a").run(lambda _: tmp_path.glob("*.csv"))] == ["made.csv"]
+    assert [file.name for file in client.singleton("a")(lambda: tmp_path.glob("*.csv"))()] == ["made.csv"]
 
 
 def test_an_error_after_a_loss_does_not_end_a_candidate_of_asyncio(cluster, namespace):
     async def main():
         tokens = []
 
-        async def work(lease):
-            tokens.append(lease.token)
+        async def work(term):
+            tokens.append(term.token)
             if len(tokens) == 1:
                 try:
                     await client.revoke("a")
                     await asyncio.sleep(TIMEOUT)
                 except asyncio.CancelledError as stop:
                     raise RuntimeError("a library wraps the cancellation") from stop
-            return tokens
 
         async with tenure.aio.Client(cluster.urls, namespace=namespace) as client:
-            return await client.election("a", duration=6).run(work)
+            await client.election("a", duration=6).run_until(asyncio.Event(), work)
+        return tokens
 
     first, second = asyncio.run(main())
     assert first < second
@@ -112,14 +113,14 @@ def test_a_block_that_cannot_begin_releases_its_lost_run(cluster, connect, clien
     assert [hold.end_reason for hold in client.history("a")] == ["RELEASED"]
 
 
-def test_a_member_releases_the_shard_that_it_has_lost(cluster, connect, client):
+def test_a_member_releases_the_lease_that_it_has_lost(cluster, connect, client):
     with proxy(cluster.urls[0], outage := Outage()) as url:
-        with connect(url).shards("a", 1, duration=8, renew_every=2.5) as shards:
-            lost = until(shards.owned)[0]
+        with connect(url).members("a").member(duration=8, renew_every=2.5, reclaim=False) as member:
+            lost = member.lease
             outage.on.set()
             assert lost.lost.wait(TIMEOUT)
             outage.on.clear()
-            assert until(shards.owned)[0].token > lost.token
+            assert until(lambda: member.lease).token > lost.token
     assert client.history(lost.name)[-1].end_reason == "RELEASED"
 
 

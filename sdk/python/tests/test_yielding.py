@@ -51,27 +51,24 @@ def test_a_wrong_yield_or_successor_changes_nothing(client):
 
 
 def test_an_election_stops_its_work_at_a_yield_and_renews_until_it_has_ended(client, pool):
-    tokens, told = [], threading.Event()
+    tokens = []
 
     def succeed():
         with client.lease("a", holder="next") as lease:
             tokens.append(lease.token)
 
-    def work(lease):
-        tokens.append(lease.token)
+    def work(term):
+        tokens.append(term.token)
         if len(tokens) == 1:
-            lease.on_lost(told.set)
             pool.submit(succeed)
             until(lambda: queue_of(client, "a"))
             client.request_yield("a", successor="next")
-            assert lease.lost.wait(TIMEOUT) and told.wait(TIMEOUT) and lease.lost_reason == "YIELDED"
+            assert term.cancelled.wait(TIMEOUT) and term.cancel_reason == "YIELDED"
             renewed = client.get("a").renew_time
             until(lambda: client.get("a").renew_time > renewed)
             assert client.get("a", queue=True).queue[0].successor
-            lease.check()
-        return len(tokens)
 
-    assert client.election("a", duration=600, renew_every=0.1).run(work) == 3
+    client.election("a", duration=600, renew_every=0.1).run_until(threading.Event(), work)
     assert tokens == sorted(set(tokens))
     assert [hold.end_reason for hold in client.history("a")] == ["RELEASED"] * 3
 
@@ -80,16 +77,15 @@ def test_a_yield_cancels_the_work_of_an_election_but_no_block(cluster, namespace
     steps = []
 
     async def test(client):
-        async def work(lease):
+        async def work(term):
             if not steps:
                 with suppress(asyncio.CancelledError):
                     await client.request_yield("a")
                     await asyncio.Event().wait()
-                steps.append((await client.get("a")).token == lease.token)
-                raise asyncio.CancelledError
-            return "again"
+                steps.append((await client.get("a")).token == term.token)
 
-        assert await client.election("a", duration=600, renew_every=0.1).run(work) == "again"
+        await client.election("a", duration=600, renew_every=0.1).run_until(asyncio.Event(), work)
+        assert len(await client.history("a")) == 2
         async with client.lease("b", renew_every=0.1) as lease:
             await client.request_yield("b", drain=600)
             assert await lease.yield_requested.wait(TIMEOUT) and not await lease.lost.wait(0.05)

@@ -2,9 +2,9 @@
 
 from . import aio
 from ._base import BaseLease
-from ._core.acquire import LeaseArguments, LeaseOptions
-from ._core.calls import PutArguments, PutOptions
-from ._core.settings import ClientArguments, ClientOptions
+from ._core.acquire import LeaseOptions
+from ._core.calls import PutOptions
+from ._core.settings import ClientOptions
 from ._core.watch import WatchOptions, WatchState
 from ._current import current_lease
 from ._durations import Timespan
@@ -25,7 +25,7 @@ from ._info import Event, HoldInfo, HoldResult, Leader, LeaseInfo, Listing, Node
 from ._names import safe_name
 from ._sync.client import Client
 from ._sync.lease import Lease, Lock, Lost, YieldRequested
-from ._sync.recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+from ._sync.recipes import Election, Heartbeat, Members, Nodes, Watch
 from ._sync.term import Cancelled, Term
 from ._sync.work import Once, Run, ShardGroup
 
@@ -33,7 +33,6 @@ __all__ = [
     "BaseLease",
     "Cancelled",
     "Client",
-    "ClientArguments",
     "ClientOptions",
     "Election",
     "ElectionStatus",
@@ -43,7 +42,6 @@ __all__ = [
     "HoldResult",
     "Leader",
     "Lease",
-    "LeaseArguments",
     "LeaseInfo",
     "LeaseLost",
     "LeaseOptions",
@@ -58,14 +56,12 @@ __all__ = [
     "NotApplied",
     "Once",
     "OutcomeUnknown",
-    "PutArguments",
     "PutOptions",
     "Refused",
     "Relist",
     "Results",
     "Run",
     "ShardGroup",
-    "Shards",
     "StillRunning",
     "StuckLeader",
     "TenureError",

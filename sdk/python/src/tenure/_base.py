@@ -7,7 +7,7 @@ import sys
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Generic, overload
+from typing import TYPE_CHECKING, Generic
 
 from ._core import calls, several
 from ._core.acquire import Spec, acquire
@@ -15,15 +15,15 @@ from ._core.bid import successor_field
 from ._core.green import Hub
 from ._core.hold import Hold
 from ._core.keepalive import lost_error
-from ._core.results import note_end
+from ._core.results import note_end, set_result
 from ._core.runtime import Coro, T, log, process
 from ._core.session import Job, Session
-from ._core.settings import ClientArguments, ClientOptions, Settings
-from ._core.standing import Sharding, Standing
+from ._core.settings import ClientOptions, Settings
+from ._core.standing import Standing
 from ._core.transport import lease_path
 from ._core.watch import Feed, Source, Views, WatchState
 from ._durations import Timespan, optional_seconds, seconds
-from ._election.candidate import CREDENTIAL_WAIT, Candidate
+from ._election.candidate import Candidate
 from ._election.status import ElectionStatus
 from ._errors import LeaseLost, Misuse, NotAcquired, TenureError
 from ._info import HoldResult, Leader, LeaseInfo, leader_of
@@ -43,11 +43,7 @@ class BaseClient:
     # The variables that replace those of the process.
     _environment: Mapping[str, str] | None = None
 
-    @overload
-    def __init__(self, urls: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None: ...
-    @overload
-    def __init__(self, urls: str | Sequence[str] | None = None, **options: Unpack[ClientArguments]) -> None: ...
-    def __init__(self, urls: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:  # type: ignore[misc]
+    def __init__(self, urls: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
         """Makes a client, and sends nothing. Raises Misuse for wrong `ClientOptions`.
 
         `urls` are the HTTP APIs of some replicas, as a list or with commas. The default is TENURE_URLS, or else the
@@ -109,9 +105,6 @@ class BaseLease:
         self.number = hold.number
         self._session, self._hold = session, hold
         hold.reporter.is_received = True
-        # The work of an election knows only how to stop at a loss, so it is told of a yield as of a loss. The hold is
-        # renewed until that work has ended.
-        self._ends_at_yield = False
         # The thread or task that is in the block of this object, if one is.
         self._block_owner: object = None
         # The entry of a lock that this object stands for.
@@ -122,7 +115,7 @@ class BaseLease:
 
     def remaining(self) -> float:
         """Returns the seconds for which you may rely on the lease without a renewal. 0 is final."""
-        return 0.0 if self._has_yielded() else self._hold.remaining()
+        return self._hold.remaining()
 
     @property
     def valid(self) -> bool:
@@ -132,7 +125,7 @@ class BaseLease:
     @property
     def lost_reason(self) -> str | None:
         """Returns why the hold is over, or None. docs/reference/python.md lists the reasons."""
-        return "YIELDED" if self._has_yielded() else self._hold.reason()
+        return self._hold.reason()
 
     @property
     def yield_in(self) -> float | None:
@@ -146,9 +139,7 @@ class BaseLease:
 
     def set_result(self, result: HoldResult) -> None:
         """Says how the work went. The completion or the release sends it, and the cluster keeps the first it gets."""
-        if not isinstance(result, HoldResult):
-            raise Misuse("result must be HoldResult.success() or HoldResult.failure(code, message)")
-        self._hold.result = result
+        set_result(self._hold, result)
 
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Calls a function on a thread of its own once the lease is lost. Your own release is no loss.
@@ -173,14 +164,9 @@ class BaseLease:
         self._hold.listen(start, or_yield=True)
 
     def _at_loss(self, start: Callable[[], object]) -> None:
-        self._hold.listen(lambda: self._was_lost() and start(), or_yield=self._ends_at_yield)
-
-    def _has_yielded(self) -> bool:
-        return self._ends_at_yield and self._hold.yields
+        self._hold.listen(lambda: self._was_lost() and start())
 
     def _lost_error(self) -> LeaseLost:
-        if self._has_yielded():
-            return LeaseLost(f"this process was asked to yield {self.namespace}/{self.name} (YIELDED)", "YIELDED")
         return lost_error(self._hold)
 
     def _has_left(self) -> bool:
@@ -197,7 +183,7 @@ class BaseLease:
         return self._session.release(self._hold, as_loss=as_loss, successor=successor)
 
     def _was_lost(self) -> bool:
-        return self._has_yielded() or (not self.valid and not self._hold.resigned)
+        return not self.valid and not self._hold.resigned
 
     def _publish(self, data: str | bytes) -> Job[None]:
         self.check()
@@ -217,8 +203,6 @@ class BaseLease:
         self._block_owner = None
         # An outer block of a reentrant lock may still handle the exception.
         if is_outermost := self._hold.entries <= {self._entry}:
-            if self._has_yielded():
-                self._hold.reporter.stop_cause = "YIELDED"
             note_end(self._hold, kind, sys.exc_info()[1])
         if kind and is_outermost and not self._hold.release_on_error:
             self._hold.entries.clear()
@@ -228,7 +212,7 @@ class BaseLease:
         try:
             yield job
         except TenureError as error:
-            log.warning("The release of %s has failed, so others may have to wait for it: %s", self.name, error)
+            log.warning("The release of %s failed, so the lease may last until it expires: %s", self.name, error)
         if raise_on_loss and self._was_lost():
             raise self._lost_error()
 
@@ -236,12 +220,12 @@ class BaseLease:
 class BaseLost:
     """The signal that a hold is over, by a loss or by its release."""
 
-    def __init__(self, hold: Hold, or_yield: bool = False) -> None:
-        self._hold, self._or_yield = hold, or_yield
+    def __init__(self, hold: Hold) -> None:
+        self._hold = hold
 
     def is_set(self) -> bool:
         """Tells whether the hold is over, by the clock."""
-        return self._hold.is_over(or_yield=self._or_yield)
+        return self._hold.is_over()
 
     __bool__ = is_set
 
@@ -315,7 +299,7 @@ class BaseLock(Generic[L]):
 
     def _granted(self, hold: Hold | None) -> Hold:
         if hold is None:
-            raise NotAcquired(f"somebody else holds {self._spec.name}; try again later, or use a longer timeout")
+            raise NotAcquired(f"another client holds {self._spec.name}; retry later, or use a longer timeout")
         return hold
 
 
@@ -329,7 +313,7 @@ class BaseElection:
     @property
     def holder(self) -> str:
         """Returns the name under which `run_until` campaigns."""
-        return self._candidate.named_spec.options["holder"]
+        return str(self._candidate.named_spec.options["holder"])
 
     @property
     def is_leader(self) -> bool:
@@ -352,9 +336,6 @@ class BaseElection:
         known = self._candidates.get(process())
         return known or self._candidates.setdefault(process(), Candidate(self._client._session, self._spec))
 
-    def _campaign(self) -> Job[Hold]:
-        return self._candidate.campaign(self._spec, CREDENTIAL_WAIT)
-
     def _get(self) -> Job[LeaseInfo | None]:
         return self._client._call(calls.get, self._spec.path, False, False)
 
@@ -363,33 +344,6 @@ class BaseElection:
             return leader_of(next(iter(leases), None))
 
         return Views(self._client._session, self._spec.name, {"namespace": self._spec.namespace}, view)
-
-    @contextmanager
-    def _until_lost(self, lease: BaseLease, campaign_again: bool) -> Iterator[None]:
-        lease._ends_at_yield = lease._hold.has_callback = True
-        handled_outside = sys.exc_info()[1]
-        try:
-            yield
-        except Exception as error:
-            # A LeaseLost may be that of some other lease.
-            if not lease._was_lost():
-                raise
-            if shutdown := _shutdown_behind(error, handled_outside):
-                raise shutdown from None
-            if not campaign_again:
-                raise
-            cause = error if isinstance(error, LeaseLost) else f"{lease._lost_error()}; its work has raised {error!r}"
-            log.warning("The elected leader of %s campaigns again: %s", lease.name, cause)
-
-
-def _shutdown_behind(error: BaseException, oldest: BaseException | None) -> BaseException | None:
-    """Returns the exit or the Ctrl-C whose cleanup has raised this error, if it came after `oldest`."""
-    earlier = error.__context__
-    while earlier is not None and earlier is not oldest:
-        if isinstance(earlier, (SystemExit, KeyboardInterrupt)):
-            return earlier
-        earlier = earlier.__context__
-    return None
 
 
 class BaseWatch(Generic[T]):
@@ -426,23 +380,16 @@ class BaseHeartbeat(Generic[L]):
     @property
     def lease(self) -> L | None:
         """Returns the present hold, or None while there is none. Data that you publish on it outlives a loss."""
-        return self._lease_of(self._running.get(process()))
-
-    def _lease_of(self, standing: Standing | None) -> L | None:
+        standing = self._running.get(process())
         if standing and (hold := standing.hold) and hold.remaining():
             return self._lease_type(standing.session, hold)
         return None
-
-    def _owned(self) -> dict[int, L]:
-        standing = self._running.get(process())
-        shards = standing.shards.copy() if isinstance(standing, Sharding) else {}
-        return {shard: lease for shard in sorted(shards) if (lease := self._lease_of(shards[shard]))}
 
     @contextmanager
     def _starting(self) -> Iterator[Job[None]]:
         standing = self._make(self._client._session)
         if self._running.setdefault(process(), standing) is not standing:
-            raise Misuse("the heartbeat runs already; stop it first")
+            raise Misuse("the heartbeat is already running; stop it first")
         try:
             yield Job.call(standing.session, standing.start())
         except BaseException:

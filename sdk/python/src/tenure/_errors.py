@@ -6,10 +6,6 @@ from typing import Any
 
 _MISUSE_CODES = {"INVALID_ARGUMENT", "UNIMPLEMENTED"}
 _UNKNOWN_CODES = {"DEADLINE_EXCEEDED", "INTERNAL", "UNKNOWN", "CANCELLED", "DATA_LOSS"}
-# A replica has these words for a field of a body, and of a query, that it does not know.
-_UNKNOWN_FIELD = ("unrecognized field name", "has no such parameter")
-
-TOO_OLD = "the replica is too old for this, so upgrade the cluster"
 
 
 class TenureError(Exception):
@@ -80,7 +76,7 @@ def error_of(http_status: int, body: Any) -> TenureError:
     except (KeyError, TypeError):
         reason = ""
     if not reason:
-        text = f"the answer with HTTP status {http_status} is not from Tenure's API; check the URL and its port"
+        text = f"the response with HTTP status {http_status} is not from Tenure's API; check the URL and its port"
         return OutcomeUnknown(text)
     delay = float(details["RetryInfo"]["retryDelay"][:-1]) if "RetryInfo" in details else None
     kind: type[TenureError] = Refused
@@ -93,6 +89,4 @@ def error_of(http_status: int, body: Any) -> TenureError:
     elif code == "OUT_OF_RANGE":
         kind = Relist
     text = f"{error.get('message', '')} ({reason})"
-    if kind is Misuse and any(words in text for words in _UNKNOWN_FIELD):
-        text += f"; {TOO_OLD}"
     return kind(text, reason, delay, info.get("metadata"))

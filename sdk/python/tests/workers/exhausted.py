@@ -24,7 +24,10 @@ async def without_descriptors():
     resource.setrlimit(resource.RLIMIT_NOFILE, (48, 48))
     client = tenure.aio.Client(namespace=os.environ["NAMESPACE"], discovery=False)
     lease = await client.lease("a", duration=DURATION).acquire()
-    waits = [asyncio.create_task(client.election("busy").campaign()) for _ in range(60)]
+    waits = [
+        asyncio.create_task(client.heartbeat("busy", namespace=client.namespace, reclaim=False).start())
+        for _ in range(60)
+    ]
     while has_descriptor():
         await asyncio.sleep(0.05)
     print("exhausted", flush=True)

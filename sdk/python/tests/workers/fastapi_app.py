@@ -1,5 +1,3 @@
-import asyncio
-
 from fastapi import FastAPI
 from journal import CLIENT, note
 
@@ -7,11 +5,10 @@ import tenure
 from tenure.integrations.fastapi import elected
 
 
-async def work(lease):
-    note("start", lease.token)
-    while True:
-        note("run", lease.token)
-        await asyncio.sleep(0.1)
+async def work(term):
+    note("start", term.token)
+    while not await term.cancelled.wait(0.1):
+        note("run", term.token)
 
 
 app = FastAPI(lifespan=elected(tenure.aio.Client(**CLIENT).election("work", duration=4), work))

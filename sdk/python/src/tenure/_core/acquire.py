@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from copy import copy
 from datetime import datetime
-from typing import Protocol, TypedDict
+from typing import Any, Protocol, TypedDict
 
 from .._durations import Timespan
 from .._errors import Misuse, NotApplied, OutcomeUnknown, Refused, TenureError, after_doubt
@@ -30,7 +30,7 @@ from .keepalive import renewal, results_of
 from .options import checked
 from .pacing import claim_hedges
 from .release_call import ReleaseCall
-from .runtime import in_thread, log
+from .runtime import in_thread, keep, log
 from .session import Session
 from .threads import start_callback
 from .transport import Call, lease_path
@@ -46,7 +46,9 @@ DEFAULT_DURATION = 15.0
 _REJECTED_CREDENTIALS = ("CREDENTIALS_INVALID", "CREDENTIALS_MISSING")
 
 
-class _LeaseFields(TypedDict, total=False):
+class LeaseOptions(TypedDict, total=False):
+    """The keyword arguments of everything that holds a lease. A number as a duration means seconds."""
+
     namespace: str
     """The namespace of the lease. Default: that of the client."""
     holder: str
@@ -77,38 +79,18 @@ class _LeaseFields(TypedDict, total=False):
     """True to register with the guard that TENURE_GUARD names, which ends the lease if this process dies. Set it to
     False if the lease protects something that outlives this process, such as a child process or an address.
     Default: True."""
-
-
-class LeaseOptions(_LeaseFields, total=False):
-    """The keyword arguments of everything that holds a lease."""
-
-    duration: float
-    """The seconds for which the lease outlives its last renewal. Default: 15."""
-    stop_before: float
-    """The seconds that work has between `lost` and the deadline. Default: 5 % of the duration, at most 0.25."""
-    renew_every: float
-    """The seconds between renewals. Default and maximum: a third of the duration, or less with a long stop_before."""
-    retention: float
-    """The seconds for which the lease is kept without a holder, if this creates it. Default: 3600."""
-    preempt_after: float
-    """The seconds of waiting after which a holder of lower priority yields, if it has a `drain`. Default: never."""
-    drain: float
-    """The seconds that this holder needs to step down. It thereby agrees to yield to a waiter of higher priority."""
-
-
-class LeaseArguments(_LeaseFields, total=False):
-    """The same as `LeaseOptions`, with durations in any form.
-
-    The two are separate, because programs that read `LeaseOptions` rely on numbers. Each method has an overload for
-    both, and its body may use the narrow type, because `checked` turns every duration into seconds.
-    """
-
     duration: float | Timespan
+    """The seconds for which the lease outlives its last renewal. Default: 15."""
     stop_before: float | Timespan
+    """The seconds that work has between `lost` and the deadline. Default: 5 % of the duration, at most 0.25."""
     renew_every: float | Timespan
+    """The seconds between renewals. Default and maximum: a third of the duration, or less with a long stop_before."""
     retention: float | Timespan
+    """The seconds for which the lease is kept without a holder, if this creates it. Default: 3600."""
     preempt_after: float | Timespan
+    """The seconds of waiting after which a holder of lower priority yields, if it has a `drain`. Default: never."""
     drain: float | Timespan
+    """The seconds that this holder needs to step down. It thereby agrees to yield to a waiter of higher priority."""
 
 
 class AlreadyDone(Exception):
@@ -121,6 +103,7 @@ class Progress(Protocol):
     last_error: TenureError | None
     was_accepted: bool
     is_unregistered: bool
+    withdrawals: set[asyncio.Task[Any]]
 
     def note_accepted(self) -> None:
         """Notes that the cluster has queued or elected the candidate."""
@@ -129,7 +112,7 @@ class Progress(Protocol):
 class Spec:
     """The checked description of a lease to acquire."""
 
-    def __init__(self, namespace: str, name: str, options: LeaseOptions, due_time: datetime | None = None) -> None:
+    def __init__(self, namespace: str, name: str, options: Mapping[str, Any], due_time: datetime | None = None) -> None:
         options = checked(options, LeaseOptions)
         self.namespace, self.name, self.options = options.get("namespace") or namespace, name, options
         self.path = lease_path(self.namespace, name)
@@ -221,13 +204,13 @@ async def acquire(session: Session, spec: Spec, wait: float) -> Hold | None:
         request_id = uuid.uuid4().hex
 
 
-async def campaign(session: Session, spec: Spec, progress: Progress | None = None, credential_wait: float = 0) -> Hold:
+async def campaign(session: Session, spec: Spec, progress: Progress | None = None) -> Hold:
     """Waits for a lease through outages of any length.
 
-    Once the cluster has accepted the candidate, rejected credentials are retried for `credential_wait` seconds.
+    Once the cluster has accepted the candidate, rejected credentials are retried too, because new ones may be late.
     """
     spec = spec.named()
-    spec.progress, rejected_since = progress, clock.now()
+    spec.progress = progress
     while True:
         try:
             if hold := await acquire(session, spec, math.inf):
@@ -236,11 +219,9 @@ async def campaign(session: Session, spec: Spec, progress: Progress | None = Non
                 return hold
         except (NotApplied, OutcomeUnknown, Refused) as error:
             if progress:
-                if not (progress.last_error and progress.last_error.reason in _REJECTED_CREDENTIALS):
-                    rejected_since = clock.now()
                 progress.last_error = error
             may_be_late = progress and progress.was_accepted and error.reason in _REJECTED_CREDENTIALS
-            if isinstance(error, Refused) and not (may_be_late and clock.since(rejected_since) < credential_wait):
+            if isinstance(error, Refused) and not may_be_late:
                 raise
             session.warn("The request for %s has failed, and is sent again: %s", spec.name, error)
             await asyncio.sleep(RETRY_DELAY)
@@ -298,7 +279,6 @@ class _Acquire:
         if not (granted := decision.get("granted")):
             return None
         lease = granted["lease"]
-        spec.bid.check_grant(lease)
         valid_for = seconds_of(granted.get("validFor")) or 0
         claim_first = spec.options.get("claim_first", True)
         if not claim_first and spec.terms.may_act_before_claim(valid_for, clock.since(self._attempt_sent)):
@@ -337,7 +317,8 @@ class _Acquire:
         # An attempt that was cut off may still arrive and be granted, even after a denial.
         if self._call.in_doubt or (self._answered and not self.denied):
             self._registration.drop_at_expiry()
-            return self._session.clean_up(self._session.releases.send(self._release))
+            release = self._session.clean_up(self._session.releases.send(self._release))
+            return keep(release, self._spec.progress.withdrawals) if self._spec.progress else release
         self._registration.drop()
         return None
 

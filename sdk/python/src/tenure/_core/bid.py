@@ -1,7 +1,4 @@
-"""The options with which a request shares a lease and competes for it.
-
-Invariant: an option that is not set is not sent, so replicas that do not know it serve all other requests.
-"""
+"""The options with which a request shares a lease and competes for it."""
 
 from __future__ import annotations
 
@@ -9,8 +6,8 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from .._errors import TOO_OLD, Misuse
-from .._info import Json, duration_of, time_of
+from .._errors import Misuse
+from .._info import Json, duration_of
 
 MAX_LIMIT = 2**32 - 1
 MAX_PRIORITY = 2**63 - 1
@@ -31,27 +28,17 @@ class Bid:
 
     def __init__(self, options: Mapping[str, Any], due_time: datetime | None = None) -> None:
         self.share, self.due_time = _share(options), due_time
-        self.priority = _whole("priority", options.get("priority"), -MAX_PRIORITY - 1, MAX_PRIORITY) or 0
+        priority = _whole("priority", options.get("priority"), -MAX_PRIORITY - 1, MAX_PRIORITY)
         self.fields: Json = {}
         if self.share:
             self.fields["share"] = self.share._asdict()
-        if self.priority:
-            self.fields["priority"] = str(self.priority)
+        if priority:
+            self.fields["priority"] = str(priority)
         if due_time:
             self.fields["dueTime"] = f"{due_time:%Y-%m-%dT%H:%M:%SZ}"
         for option, field in ("preempt_after", "preemptAfter"), ("drain", "drain"):
             if options.get(option) is not None:
                 self.fields[field] = delay_of(option, options[option])
-
-    def check_grant(self, lease: Json) -> None:
-        """Raises Misuse unless the lease of a grant repeats the request, as it does not if fields were dropped."""
-        granted = lease.get("share", {})
-        if self.share and ("number" not in lease or self.share != (granted.get("limit", 0), granted.get("weight", 1))):
-            raise Misuse(f"the grant has ignored {'limit' if self.share.limit else 'shared'}; {TOO_OLD}")
-        if self.priority and self.priority != int(lease.get("priority", 0)):
-            raise Misuse(f"the grant has ignored priority; {TOO_OLD}")
-        if self.due_time and self.due_time != time_of(lease.get("dueTime")):
-            raise Misuse(f"the grant has ignored the due time; {TOO_OLD}")
 
 
 def delay_of(option: str, seconds: float) -> str:

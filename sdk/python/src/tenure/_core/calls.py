@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TypedDict
+from typing import Any, TypedDict
 
 from .._durations import Timespan, optional_seconds
-from .._errors import TOO_OLD, Misuse, OutcomeUnknown, Refused, Relist
+from .._errors import OutcomeUnknown, Refused, Relist
 from .._info import HoldInfo, Json, LeaseInfo, Listing, duration_of, hold_of, lease_of
 from .bid import delay_of, successor_field
 from .http import Request
@@ -18,7 +18,9 @@ PAGE_SIZE = 1_000
 MAX_LIST_RESTARTS = 3
 
 
-class _PutFields(TypedDict, total=False):
+class PutOptions(TypedDict, total=False):
+    """The keyword arguments of `put`. Labels, annotations and retention stay as they are unless they are given."""
+
     labels: Mapping[str, str]
     """The labels that replace all old ones."""
     annotations: Mapping[str, str]
@@ -27,19 +29,8 @@ class _PutFields(TypedDict, total=False):
     """The revision that the lease must have."""
     must_not_exist: bool
     """True if the lease must be new."""
-
-
-class PutOptions(_PutFields, total=False):
-    """The keyword arguments of `put`. Labels, annotations and retention stay as they are unless they are given."""
-
-    retention: float | None
-    """The seconds for which the lease is kept without a holder. None means for ever."""
-
-
-class PutArguments(_PutFields, total=False):
-    """The same as `PutOptions`, with the retention in any form."""
-
     retention: float | Timespan | None
+    """The seconds for which the lease is kept without a holder. None means for ever."""
 
 
 async def get(transport: Transport, path: str, queue: bool, stale: bool) -> LeaseInfo | None:
@@ -67,7 +58,7 @@ async def listing(transport: Transport, namespace: str, selector: str, stale: bo
             return leases
 
 
-async def put(transport: Transport, path: str, options: PutOptions) -> LeaseInfo:
+async def put(transport: Transport, path: str, options: Mapping[str, Any]) -> LeaseInfo:
     """Creates or edits a lease."""
     options = checked(options, PutOptions)
     mask = [key for key in ("labels", "annotations", "retention") if key in options]
@@ -118,12 +109,7 @@ async def request_yield(
             await Call(transport).unary(Request("GET", path, {}))
     call = Call(transport, repeatable=bool(token))
     call.overwrites = bool(successor)
-    try:
-        answer = await if_found(call, Request("POST", path + "/yield", fields))
-    except Misuse as error:
-        if error.reason == "UNKNOWN_CALL":
-            raise Misuse(f"{error}; {TOO_OLD}", error.reason) from None
-        raise
+    answer = await if_found(call, Request("POST", path + "/yield", fields))
     return int(answer.get("yieldingToken", 0)) or None
 
 

@@ -10,13 +10,6 @@ FilePath = Union[str, "os.PathLike[str]"]
 
 # The greatest size of a file, which ends the reading of a device or of the wrong file.
 MAX_BYTES = 64 << 20
-# Text without a byte order mark gives its encoding away by the zeros of its first character.
-_ENCODINGS = {
-    "utf-32-le": rb"\xff\xfe\0\0|[\x01-\x7f]\0\0\0",
-    "utf-32-be": rb"\0\0\xfe\xff|\0\0\0[\x01-\x7f]",
-    "utf-16-le": rb"\xff\xfe|[\x01-\x7f]\0",
-    "utf-16-be": rb"\xfe\xff|\0[\x01-\x7f]",
-}
 
 
 class InMemory(NamedTuple):
@@ -61,14 +54,31 @@ def read(option: str, path: Source) -> bytes:
     raise Unusable(f"{describe(option, path)} cannot be read: {cause}; pass the path of a file, not its content")
 
 
-def text(content: bytes) -> str:
-    """Returns the text of a file without byte order marks, and with U+FFFD for what is not text."""
-    encoding = next((name for name, beginning in _ENCODINGS.items() if re.match(beginning, content)), "utf-8")
-    # `copy a + b` of Windows ends a file with Ctrl-Z.
-    return content.decode(encoding, "replace").replace("\ufeff", "").rstrip("\x1a")
+def text(option: str, path: Source, content: bytes) -> str:
+    """Returns the text of a file in UTF-8, with or without a byte order mark. Raises Unusable."""
+    try:
+        return content.decode("utf-8-sig")
+    except UnicodeDecodeError:
+        raise Unusable(f"{describe(option, path)} is not UTF-8 text; save it as UTF-8") from None
 
 
-def tidy_pem(content: bytes) -> bytes:
-    """Returns PEM without indentation and empty lines, and with a line break between files that were joined."""
-    lines = re.split("[\r\n]", re.sub("(-----END [^-\r\n]*-----)", "\\1\n", text(content)))
-    return "".join(line.strip() + "\n" for line in lines if line.strip()).encode()
+def token(path: Source, content: bytes) -> str:
+    """Returns the bearer token in a file, which may be empty. Raises Unusable."""
+    word = text("token_file", path, content).strip()
+    if not re.fullmatch("[!-~]*", word):
+        raise Unusable(f"{describe('token_file', path)} must contain a token, which is one word of ASCII")
+    return word
+
+
+def tidy_pem(option: str, path: Source, content: bytes) -> bytes:
+    """Returns PEM without indentation and empty lines, and with a line break between files that were joined.
+
+    Raises Unusable if a block is incomplete, because OpenSSL would silently skip some of those.
+    """
+    separated = re.sub("(-----END [^-\r\n]*-----)", "\\1\n", text(option, path, content))
+    lines = (line.strip(" \t\ufeff") for line in re.split("[\r\n]", separated))
+    tidy = "".join(f"{line}\n" for line in lines if line)
+    markers = "".join(re.findall("(?m)^-----(BEGIN|END) [^-]*-----$", tidy))
+    if "\0" in tidy or not re.fullmatch("(BEGINEND)*", markers):
+        raise Unusable(f"{describe(option, path)} is damaged; it must have complete PEM blocks in UTF-8")
+    return tidy.encode()

@@ -13,7 +13,7 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from functools import partial
 
-from .._errors import TOO_OLD, Misuse, NotApplied, OutcomeUnknown, Refused, TenureError, after_doubt
+from .._errors import Misuse, NotApplied, OutcomeUnknown, Refused, TenureError, after_doubt
 from .._info import Json, duration_of, seconds_of
 from . import clock
 from .acquire import MAX_SILENCE, MAX_WAIT, RETRY_DELAY, LeaseOptions, Spec, claim, register
@@ -151,8 +151,6 @@ class Group:
 
     def _check_end(self, message: Json) -> None:
         name, reason = self.spec.name, message.get("ended", {}).get("reason", "UNKNOWN_TOKEN")
-        if "granted" in message:
-            raise Misuse(f"the grant has ignored the shards of {name}; {TOO_OLD}")
         if "denied" in message:
             return
         if reason == "RECLAIMED":

@@ -25,7 +25,7 @@ from .threads import Signal
 # The seconds for which a grant from the queue lasts without a renewal.
 CLAIM_TIMEOUT = 2.0
 # The ends that the program has caused itself. Any other is a loss.
-_OWN_ENDS = ("RELEASED", "CLOSED", "MOVED", "WORK_FAILED", "STILL_RUNNING")
+_OWN_ENDS = ("RELEASED", "CLOSED", "WORK_FAILED", "STILL_RUNNING")
 
 
 def safe_duration(duration: float) -> float:

@@ -176,7 +176,7 @@ class Exchange:
             return await within(timeout, work)
         except (OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
             if isinstance(error, TimeoutError) and self.endpoint.addresses.waits_for_name_server:
-                raise NotApplied(f"{self.endpoint.url}: the name server has not answered yet") from error
+                raise NotApplied(f"{self.endpoint.url}: the name server has not responded yet") from error
             raise causes.failure(self.endpoint.url, error, sent=self.sent, was_used=self._was_used) from error
 
     def _unused(self) -> Connection | None:
@@ -224,7 +224,7 @@ class Exchange:
         self._was_used = True
         first, *lines = (head + await reader.readuntil(b"\r\n\r\n")).decode("latin-1").lower().split("\r\n")
         if not first.startswith("http/"):
-            raise ValueError("the answer is not HTTP; check the port")
+            raise ValueError("the response is not HTTP; check the port")
         headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
         self._status = int(first[9:12])
         self.announcement = headers.get("tenure-standby", "")

@@ -46,7 +46,7 @@ def results_of(answer: Json, items: list[Json]) -> list[Json]:
     """Returns the result of each item of a renewal."""
     results: list[Json] = answer.get("results", [])
     if len(results) != len(items) or not all("renewed" in result or "lost" in result for result in results):
-        raise OutcomeUnknown("the answer to a renewal does not have a result for each hold")
+        raise OutcomeUnknown("the response to a renewal does not have a result for each lease")
     return results
 
 
@@ -54,7 +54,7 @@ def lost_error(hold: Hold) -> LeaseLost:
     """Returns the error that tells why a hold is over."""
     reason = hold.reason() or ""
     cause = f"; the last renewal failed: {hold.last_error}" if hold.last_error else ""
-    return LeaseLost(f"this process does not hold {hold.namespace}/{hold.name} any more ({reason}){cause}", reason)
+    return LeaseLost(f"the lease {hold.namespace}/{hold.name} is no longer held ({reason}){cause}", reason)
 
 
 class Keepalive:

@@ -1,6 +1,6 @@
 """The holder report, which tells the cluster with each release why the holder stopped.
 
-It travels in a header, because old replicas reject unknown fields but ignore unknown headers.
+It travels in a header, which replicas ignore if it is malformed, so a report never makes a release fail.
 """
 
 from __future__ import annotations

@@ -5,12 +5,19 @@ from __future__ import annotations
 from concurrent.futures import CancelledError
 from datetime import datetime
 
-from .._errors import TOO_OLD, Misuse
+from .._errors import Misuse
 from .._info import HoldResult, Json
 from .hold import Hold, NextRun
 from .http import Request
 from .reports import GOOD_EXITS, SIGNAL_EXITS, truncated
 from .transport import Call
+
+
+def set_result(hold: Hold, result: HoldResult) -> None:
+    """Gives a hold the result that the application has chosen."""
+    if not isinstance(result, HoldResult):
+        raise Misuse("result must be HoldResult.success() or HoldResult.failure(code, message)")
+    hold.result = result
 
 
 def note_end(hold: Hold, kind: type[BaseException] | None, error: BaseException | None) -> None:
@@ -44,14 +51,8 @@ def next_field(run: NextRun) -> Json:
 
 
 async def report(call: Call, request: Request, result: HoldResult | None, next_run: NextRun | None = None) -> Json:
-    """Sends a release or a completion with a result, and again without one to a replica that is too old for it."""
+    """Sends a release or a completion with its result and the next run."""
     fields: Json = {"next": next_field(next_run)} if next_run else {}
     if result:
         fields["result"] = {"failed": result.failed, "code": result.code, "message": truncated(result.message)}
-    if fields:
-        try:
-            return await call.unary(request._replace(fields={**request.fields, **fields}))
-        except Misuse as error:
-            if TOO_OLD not in str(error):
-                raise
-    return await call.unary(request)
+    return await call.unary(request._replace(fields={**request.fields, **fields}))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from datetime import datetime, timezone
 
-from .._errors import TOO_OLD, Misuse, NotAcquired, Refused
+from .._errors import Misuse, NotAcquired, Refused
 from .._info import HoldResult
 from .acquire import AlreadyDone, LeaseOptions, Spec, acquire
 from .bid import refuse_share
@@ -41,7 +41,7 @@ async def once(session: Session, spec: Spec, wait: float, at_most_once: bool) ->
     except AlreadyDone:
         return None
     if not hold:
-        raise NotAcquired(f"somebody else holds {spec.name}, and the run is not done yet; use a longer timeout")
+        raise NotAcquired(f"another client holds {spec.name}, and the run is not done yet; use a longer timeout")
     if at_most_once:
         try:
             await complete(session, hold, None)
@@ -63,9 +63,5 @@ async def complete(session: Session, hold: Hold, result: HoldResult | None) -> N
         hold.end(error.metadata.get("reason", "UNKNOWN_TOKEN"))
         hold.registration.drop()
         raise lost_error(hold) from None
-    except Misuse as error:
-        if error.reason == "UNKNOWN_CALL":
-            raise Misuse(f"{error}; {TOO_OLD}", error.reason) from None
-        raise
     # The cluster ignores the result of a second completion, so the release must bring it.
     hold.is_done, hold.result = True, hold.result or result

@@ -143,7 +143,7 @@ async def within(seconds: float, work: Coro[T]) -> T:
     try:
         await asyncio.wait([task], timeout=seconds)
         if not task.done():
-            raise TimeoutError(f"no answer came within {seconds:.2f} s")
+            raise TimeoutError(f"no response arrived within {seconds:.2f} s")
         return task.result()
     finally:
         task.cancel()

@@ -189,17 +189,10 @@ class Session(Transport):
     async def _send_release(self, hold: Hold, successor: str) -> bool:
         call, path = ReleaseCall(self), lease_path(hold.namespace, hold.name)
         result = hold.result or hold.default_result
-        plain = Request("POST", path + "/release", {"token": hold.token}, hold.report_header())
+        fields = {"token": hold.token, **successor_field(successor)}
+        request = Request("POST", path + "/release", fields, hold.report_header())
         await self._complete_if_final(hold)
-        wanted = plain._replace(fields={**plain.fields, **successor_field(successor)})
-        try:
-            answer = await report(call, wanted, result)
-        except (Misuse, Refused):
-            if successor:
-                # A cluster that is too old for a successor must not keep the lease until it runs out.
-                await report(call, plain, result)
-                hold.registration.drop()
-            raise
+        answer = await report(call, request, result)
         hold.registration.drop()
         if answer.get("outcome") == "RELEASED":
             return True
@@ -227,6 +220,7 @@ class Job(Generic[T]):
     def __init__(self) -> None:
         self._outcome: Outcome[T] = Outcome()
         self._abandon: Callable[[], None] = lambda: None
+        self._cancel: Callable[[], None] = lambda: None
         self._task: asyncio.Task[T]
 
     @staticmethod
@@ -250,6 +244,7 @@ class Job(Generic[T]):
             if undo:
                 undo(result)
 
+        job._cancel = lambda: session.soon(lambda: job._task.cancel())
         job._abandon = lambda: session.soon(lambda: session.clean_up(take_back()))
         session.soon(lambda: job._follow(session.spawn(work)))
         return job
@@ -276,6 +271,10 @@ class Job(Generic[T]):
     def listen(self, listener: Callable[[], object]) -> None:
         """Calls a function, which must not block, once the result is there."""
         self._outcome.listen(listener)
+
+    def cancel(self) -> None:
+        """Cancels the work. The caller must still wait for the job, and take a result that has arrived."""
+        self._cancel()
 
     def abandon(self) -> None:
         """Cancels the work, and undoes a result that has arrived."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypedDict
+from typing import Any, TypedDict
 
 from .._durations import Timespan
 from .._errors import Misuse, NotApplied
@@ -19,7 +19,9 @@ from .urls import Url, parse_all
 _LOCAL_URLS = "127.0.0.1:7403,127.0.0.1:7413,127.0.0.1:7423"
 
 
-class _ClientFields(TypedDict, total=False):
+class ClientOptions(TypedDict, total=False):
+    """The keyword arguments of a client."""
+
     namespace: str
     """The namespace of calls that name none. Default: `default`."""
     ca: str | os.PathLike[str]
@@ -44,35 +46,23 @@ class _ClientFields(TypedDict, total=False):
     """True if a holder keeps an idle TLS connection to a second replica, for a faster failover. Default: True."""
     release_at_exit: bool
     """True to release all leases when the program ends without `close`. Default: False, so that they run out."""
-
-
-class ClientOptions(_ClientFields, total=False):
-    """The keyword arguments of a client."""
-
-    request_timeout: float
-    """The seconds for which a call is tried, over all replicas. Default: 10."""
-    attempt_timeout: float
-    """The most seconds for which one replica is waited for, except by a renewal. Default: 3."""
-
-
-class ClientArguments(_ClientFields, total=False):
-    """The same as `ClientOptions`, with durations in any form."""
-
     request_timeout: float | Timespan
+    """The seconds for which a call is tried, over all replicas. Default: 10."""
     attempt_timeout: float | Timespan
+    """The most seconds for which one replica is waited for, except by a renewal. Default: 3."""
 
 
 class Settings:
     """The checked options of a client, with their defaults."""
 
     def __init__(
-        self, urls: str | Sequence[str] | None, options: ClientOptions, env: Mapping[str, str] | None = None
+        self, urls: str | Sequence[str] | None, options: Mapping[str, Any], env: Mapping[str, str] | None = None
     ) -> None:
         env = os.environ if env is None else env
         options = checked(options, ClientOptions)
-        self.namespace = options.get("namespace", "default")
-        self.request_timeout = options.get("request_timeout", 10.0)
-        self.attempt_timeout = options.get("attempt_timeout", 3.0)
+        self.namespace: str = options.get("namespace", "default")
+        self.request_timeout: float = options.get("request_timeout", 10.0)
+        self.attempt_timeout: float = options.get("attempt_timeout", 3.0)
         self.discovery = options.get("discovery", True)
         self.standby_connection = options.get("standby_connection", True)
         self.release_at_exit = options.get("release_at_exit", False)
@@ -84,9 +74,9 @@ class Settings:
         # The key of the environment belongs to the certificate of the environment.
         self.tls = Tls(ca, cert, key or (None if isinstance(cert, files.InMemory) else env.get("TENURE_KEY")))
         self._secure = bool(ca or cert)
-        self._token = options.get("token")
+        self._token: str | Callable[[], str] | None = options.get("token")
         self._token_file = options.get("token_file") or env.get("TENURE_TOKEN_FILE")
-        self._last_read = ""
+        self._last_read = b""
         self.guard_path = env.get("TENURE_GUARD", "")
         self.authorizations = dict(self.checked_urls(urls or env.get("TENURE_URLS") or _default_urls()))
         self.urls = tuple(self.authorizations)
@@ -106,22 +96,27 @@ class Settings:
             if callable(token):
                 token = await in_thread(token, start_callback)
             elif file and not token:
-                token = await self._read_token(file)
+                return await self._read_token(file)
             token = token.lstrip("\ufeff").strip()
+        except Misuse:
+            raise
         except Exception as error:
             raise NotApplied(f"the token cannot be read: {error}; check token or token_file") from error
         if not re.fullmatch("[!-~]*", token):
-            raise Misuse("the token must be one word of ASCII; check token or token_file")
+            raise Misuse("the token must be one word of ASCII; check token")
         return token
 
     async def _read_token(self, file: files.FilePath) -> str:
         try:
-            self._last_read = files.text(await in_thread(lambda: files.read("token_file", file)))
+            self._last_read = await in_thread(lambda: files.read("token_file", file))
         except files.Unusable:
             # The file is being replaced, or the process has no descriptor left.
             if not self._last_read:
                 raise
-        return self._last_read
+        try:
+            return files.token(file, self._last_read)
+        except files.Unusable as error:
+            raise Misuse(str(error)) from None
 
 
 def _source(option: str, path: files.FilePath | None, pem: str | bytes | None) -> files.Source | None:

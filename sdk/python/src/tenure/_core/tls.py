@@ -74,7 +74,7 @@ def _version(file: Source) -> object:
 def _pem(option: str, path: Source, label: str) -> Iterator[FilePath]:
     """Yields a path at which OpenSSL finds the tidy form of a file. The file must have a block with this label."""
     content, name = files.read(option, path), files.describe(option, path)
-    tidy = files.tidy_pem(content)
+    tidy = files.tidy_pem(option, path, content)
     if not re.search(f"(?m)^-----BEGIN [A-Z0-9 ]*{label}-----$".encode(), tidy):
         raise Unusable(f"{name} has no {label.lower()} in the PEM format; check the option, or convert the file")
     if label == "PRIVATE KEY" and re.search(b"(?m)^(-----BEGIN ENCRYPTED |Proc-Type: *4, *ENCRYPTED)", tidy):

@@ -353,7 +353,7 @@ class Call:
         if elapsed >= WARNING_DELAY and self._all_are_wrong():
             raise kind(f"no replica can be used: {self._causes()}") from error
         if elapsed >= WARNING_DELAY and self._none_has_answered():
-            self._transport.warn("No replica has answered, and the call is tried again: %s", self._causes())
+            self._transport.warn("No replica has responded; retrying the call: %s", self._causes())
 
     def _count_miss(self, error: TenureError) -> None:
         """Restores the timeout of a shed stream once none of several replicas responds."""

@@ -9,10 +9,6 @@ from .._errors import Misuse
 from .calls import Call
 from .status import Tracker
 
-# The seconds for which `campaign` and `run` wait for rejected credentials to be replaced. Kubernetes needs up to
-# about 90 s to update a mounted secret.
-CREDENTIAL_WAIT = 120.0
-
 
 class Candidate:
     """The state that the calls of an election share."""
@@ -26,9 +22,9 @@ class Candidate:
         # The only key is None. A dictionary can note the first of several claims in one step.
         self._runs: dict[None, object] = {}
 
-    def campaign(self, spec: Spec, credential_wait: float) -> Job[Hold]:
+    def campaign(self) -> Job[Hold]:
         """Starts a campaign."""
-        return Job.call(self.session, self._campaign(spec, credential_wait), self.session.release)
+        return Job.call(self.session, self._campaign(), self.session.release)
 
     def begin_run(self, run: object) -> None:
         """Raises Misuse if another `run_until` is in progress."""
@@ -40,10 +36,10 @@ class Candidate:
         self.tracker.is_unhealthy = False
         self._runs.clear()
 
-    async def _campaign(self, spec: Spec, credential_wait: float) -> Hold:
+    async def _campaign(self) -> Hold:
         self.tracker.campaigns += 1
         try:
-            hold = await campaign(self.session, spec, self.tracker, credential_wait)
+            hold = await campaign(self.session, self.named_spec, self.tracker)
             self.tracker.note_elected(hold)
             return hold
         finally:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -12,7 +13,7 @@ from .._core import clock, green
 from .._core.acquire import RETRY_DELAY
 from .._core.clock import MAX_SLEEP
 from .._core.hold import Hold
-from .._core.runtime import log
+from .._core.runtime import T, drain, log
 from .._core.session import Job
 from .._core.threads import Signal, pause_for_memory, start_real
 from .._core.watch import Views
@@ -45,14 +46,15 @@ def check_callable(**functions: object) -> None:
 class Run:
     """One call of `run_until`. Its caller waits for `done`, and then raises `error`, if there is one."""
 
-    def __init__(self, candidate: Candidate, callbacks: Callbacks) -> None:
+    def __init__(self, candidate: Candidate, callbacks: Callbacks, is_shutdown_set: Callable[[], bool]) -> None:
         self.done = Signal()
         self.error: BaseException | None = None
         self.has_started = False
         self._candidate, self._session, self._callbacks = candidate, candidate.session, callbacks
         self._name = candidate.named_spec.name
         self._health = Health(self._name, callbacks.health_check, callbacks.start, self._wake)
-        self._has_shutdown = False
+        # The caller forwards the application's event late, so another term could begin without this function.
+        self._has_shutdown, self._is_shutdown_set = False, is_shutdown_set
         # Releasing this lock wakes the thread.
         self._bell = green.original("_thread", "allocate_lock")()
         self._campaign: Job[Hold] | None = None
@@ -82,7 +84,7 @@ class Run:
 
     @property
     def _is_shutting_down(self) -> bool:
-        return self._has_shutdown or self._session.closed
+        return self._has_shutdown or self._is_shutdown_set() or self._session.closed
 
     def _wake(self) -> None:
         try:
@@ -128,6 +130,7 @@ class Run:
         """Campaigns and leads. Tells whether to do that again."""
         self._wait(self._advance_campaign)
         if not (hold := self._hold):
+            self._leave_queue()
             return False
         hold.has_callback = True
         if self._is_shutting_down or not self._health.has_passed or hold.is_over(or_yield=True):
@@ -163,7 +166,7 @@ class Run:
             job.abandon()
             self._campaign = None
         elif not job and self._health.has_passed and not is_stuck:
-            self._campaign = candidate.campaign(candidate.named_spec, math.inf)
+            self._campaign = candidate.campaign()
             self._campaign.listen(self._wake)
         return math.inf
 
@@ -171,14 +174,26 @@ class Run:
         pause = supervision.advance(is_shutting_down=self._is_shutting_down, is_unhealthy=self._health.must_step_down)
         return None if supervision.policy.end else pause
 
+    def _finish(self, job: Job[T]) -> T:
+        job.listen(self._wake)
+        self._wait(lambda: None if job.is_done else math.inf)
+        return job.wait()
+
+    def _leave_queue(self) -> None:
+        """Waits until the cluster has dropped the candidate's requests, because the process may be killed next."""
+        if campaign := self._campaign:
+            campaign.cancel()
+            with suppress(TenureError):
+                self._end_term(self._session.release(self._finish(campaign)))
+            self._campaign = None
+        self._finish(Job.cleanup(self._session, drain(self._candidate.tracker.withdrawals)))
+
     def _end_term(self, release: Job[bool]) -> None:
         self._hold = None
-        release.listen(self._wake)
-        self._wait(lambda: None if release.is_done else math.inf)
         try:
-            release.wait()
+            self._finish(release)
         except (TenureError, MemoryError) as error:
-            log.warning("The release of %s has failed, so others may have to wait for it: %s", self._name, error)
+            log.warning("The release of %s failed, so the lease may last until it expires: %s", self._name, error)
 
     def _call_on_stopped(self, limit: float) -> None:
         if not self._callbacks.on_stopped:

@@ -5,9 +5,10 @@ Invariant: the state is computed from the clock at each query. There is no lock,
 
 from __future__ import annotations
 
+import asyncio
 import weakref
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
 from .._core import clock
 from .._core.guard import Guard
@@ -42,6 +43,8 @@ class Tracker:
         self.is_unregistered = False
         # The number of campaigns in progress. Only the background thread changes it.
         self.campaigns = 0
+        # The releases of its abandoned requests that are on their way. Only the background thread uses them.
+        self.withdrawals: set[asyncio.Task[Any]] = set()
         self.is_unhealthy = False
         self._terms = 0
         # There are several only if stuck work has outlived its term. A lease that nobody refers to has no work.

@@ -75,7 +75,7 @@ class Supervision:
             hold.reporter.note_work(type(work.error) if work.error else None, work.error)
             return session.leave_to_expire(hold)
         note_end(hold, None, None)
-        return session.release(hold)
+        return session.release(hold, successor=self._term._successor)
 
     def _stop_work(self) -> None:
         if self.policy.reason and not self._is_cancelled:

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from .._core import clock
+from .._core.bid import successor_field
 from .._core.clock import MAX_SLEEP
 from .._core.hold import Hold
 from .._core.keepalive import lost_error
+from .._core.results import set_result
 from .._core.session import Job, Session
 from .._core.threads import Signal
+from .._info import HoldResult
 from .._names import as_bytes
 
 
@@ -15,24 +18,43 @@ class BaseTerm:
     """One term of the candidate `holder` in the election `name`. Send its fencing `token` with every write."""
 
     def __init__(self, session: Session, hold: Hold) -> None:
-        self.name, self.holder, self.token = hold.name, hold.holder, hold.token
+        self.namespace, self.name, self.holder, self.token = hold.namespace, hold.name, hold.holder, hold.token
         self._session, self._hold = session, hold
         hold.reporter.is_received = True
         self._reason: str | None = None
         self._cancelled = Signal()
+        self._successor = ""
 
     def __repr__(self) -> str:
-        return f"<Term {self._hold.namespace}/{self.name} token={self.token} {self.cancel_reason or 'LEADING'}>"
+        return f"<Term {self.namespace}/{self.name} token={self.token} {self.cancel_reason or 'LEADING'}>"
 
     @property
     def is_leader(self) -> bool:
         """Tells whether this process leads, by the clock. During a shutdown it stays true until the work returns."""
-        return self._hold.remaining() > 0
+        return self.remaining() > 0
 
     @property
     def cancel_reason(self) -> str | None:
         """Returns why the work must stop: SHUTDOWN, UNHEALTHY, YIELDED or a `Lease.lost_reason`. Reads the clock."""
         return self._reason or ("YIELDED" if self._hold.yields else self._hold.reason())
+
+    @property
+    def yield_in(self) -> float | None:
+        """Returns the seconds after which renewals are rejected, or None unless the cluster has asked for a yield."""
+        return self._hold.yield_in()
+
+    def remaining(self) -> float:
+        """Returns the seconds for which this process leads if no renewal succeeds. 0 is final."""
+        return self._hold.remaining()
+
+    def set_result(self, result: HoldResult) -> None:
+        """Says how the work went. The release sends the result after the work has returned."""
+        set_result(self._hold, result)
+
+    def set_successor(self, holder: str) -> None:
+        """Names the candidate that leads next if it is waiting when the work has returned."""
+        successor_field(holder)
+        self._successor = holder
 
     def check(self) -> None:
         """Raises LeaseLost unless this process leads."""

@@ -12,7 +12,7 @@ class Lost(BaseLost):
 
     def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the hold is over."""
-        return self._hold.wait(optional_seconds("timeout", timeout), or_yield=self._or_yield)
+        return self._hold.wait(optional_seconds("timeout", timeout))
 
 
 class YieldRequested(BaseYieldRequested):
@@ -33,7 +33,7 @@ class Lease(BaseLease):
     @property
     def lost(self) -> Lost:
         """Returns the event that is set `stop_before` seconds before the deadline at the latest."""
-        return Lost(self._hold, self._ends_at_yield)
+        return Lost(self._hold)
 
     @property
     def yield_requested(self) -> YieldRequested:

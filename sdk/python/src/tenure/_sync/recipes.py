@@ -1,13 +1,13 @@
-"""Watches, elections, heartbeats, groups and shards for threads."""
+"""Watches, elections, heartbeats, nodes and members for threads."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, overload
+from typing import TYPE_CHECKING
 
 from .._base import BaseClient, BaseElection, BaseHeartbeat, BaseWatch
 from .._core import calls
-from .._core.acquire import LeaseArguments, LeaseOptions
+from .._core.acquire import LeaseOptions
 from .._core.green import Hub
 from .._core.hold import Hold
 from .._core.runtime import T
@@ -19,7 +19,7 @@ from .._election.health import HealthCheck
 from .._election.run import Callbacks, Run, check_callable
 from .._errors import Misuse
 from .._info import Leader, Node, leader_of
-from .._lazy import finished, refuse_lazy_function
+from .._lazy import refuse_lazy_function
 from .lease import Lease
 from .term import ShutdownEvent, Term, Threads, run_to_end
 
@@ -107,27 +107,8 @@ class Election(BaseElection):
             return term, start(lambda: work(term), "tenure-work")
 
         if not shutdown.is_set():
-            run_to_end(Run(candidate, Callbacks(start, start_work, on_stopped, on_new_leader, check)), shutdown)
-
-    def campaign(self) -> Lease:
-        """Waits until this candidate leads, through any outage. Release the lease to resign. Raises Refused."""
-        return Lease(self._client._session, self._campaign().wait())
-
-    def run(self, work: Callable[[Lease], T], *, campaign_again: bool = True) -> T:
-        """Calls `work` whenever this candidate leads. The work must end once `lease.lost` is set.
-
-        Campaigns again after a loss, whatever the work has raised since. If the work ends while it leads, resigns and
-        passes on its result or its error.
-        The work is told of a yield as of a loss, and the lease is renewed until it has ended or the drain time is over.
-
-        With `campaign_again=False` a loss ends the call, which raises the error of the work or else LeaseLost.
-        """
-        refuse_lazy_function(work)
-        while True:
-            lease = self.campaign()
-            with self._until_lost(lease, campaign_again):
-                with lease:
-                    return finished(work(lease))
+            callbacks = Callbacks(start, start_work, on_stopped, on_new_leader, check)
+            run_to_end(Run(candidate, callbacks, shutdown.is_set), shutdown)
 
     def leader(self) -> Leader | None:
         """Returns the elected leader, or None if nobody leads."""
@@ -160,14 +141,6 @@ class Heartbeat(BaseHeartbeat[Lease]):
         self.stop()
 
 
-class Shards(Heartbeat):
-    """A membership in a group that divides numbered shards among its live members."""
-
-    def owned(self) -> dict[int, Lease]:
-        """Returns the lease of each shard that this process owns now. A shard that moves loses its lease first."""
-        return self._owned()
-
-
 class Nodes:
     """The nodes that send heartbeats, or have sent some."""
 
@@ -190,11 +163,7 @@ class Members:
     def __init__(self, client: BaseClient, namespace: str, group: str) -> None:
         self._client, self._namespace, self._group, self._selector = client, namespace, group, group_selector(group)
 
-    @overload
-    def member(self, name: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat: ...
-    @overload
-    def member(self, name: str = "", **options: Unpack[LeaseArguments]) -> Heartbeat: ...
-    def member(self, name: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:  # type: ignore[misc]
+    def member(self, name: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:
         """Returns a heartbeat that makes this process a member while it runs. The default name is unique."""
         group = self._namespace, self._group
         return Heartbeat(self._client, lambda session: Standing(session, member_spec(*group, name, options)))

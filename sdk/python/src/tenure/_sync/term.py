@@ -13,6 +13,7 @@ from .._election.calls import Call
 from .._election.run import Run
 from .._election.term import BaseCancelled, BaseTerm
 from .._lazy import finished
+from .lease import Lost
 
 # The seconds between two looks at the shutdown event. Waiting for it would take a lock that a signal handler needs.
 SHUTDOWN_POLL_INTERVAL = 0.02
@@ -43,6 +44,11 @@ class Term(BaseTerm):
     def cancelled(self) -> Cancelled:
         """Returns the event that tells the work to return."""
         return Cancelled(self)
+
+    @property
+    def lost(self) -> Lost:
+        """Returns the event that is set once the lease has ended, for work that goes on after its cancellation."""
+        return Lost(self._hold)
 
     def publish(self, data: str | bytes) -> None:
         """Replaces the data that others see, at most 4 KiB, and keeps the token. Raises LeaseLost after a loss."""

@@ -2,7 +2,7 @@
 
 from ._client import Client
 from ._lease import Lease, Lock, Lost, YieldRequested
-from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+from ._recipes import Election, Heartbeat, Members, Nodes, Watch
 from ._term import Cancelled, Term
 from ._work import Once, Run, ShardGroup
 
@@ -19,7 +19,6 @@ __all__ = [
     "Once",
     "Run",
     "ShardGroup",
-    "Shards",
     "Term",
     "Watch",
     "YieldRequested",

@@ -6,23 +6,23 @@ import builtins
 import functools
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import datetime
-from typing import TYPE_CHECKING, overload
+from typing import TYPE_CHECKING
 
 from .._base import BaseClient
 from .._core import calls
-from .._core.acquire import LeaseArguments, LeaseOptions, Spec
-from .._core.calls import PutArguments, PutOptions
+from .._core.acquire import LeaseOptions, Spec
+from .._core.calls import PutOptions
 from .._core.runs import run_spec
 from .._core.runtime import Coro, T
 from .._core.session import Job
-from .._core.standing import NODES_NAMESPACE, Sharding, Standing, election_spec, heartbeat_spec
+from .._core.standing import NODES_NAMESPACE, Standing, election_spec, heartbeat_spec
 from .._core.watch import Events, WatchOptions
 from .._current import running_under
 from .._durations import Timespan
 from .._info import Event, HoldInfo, LeaseInfo, Listing
 from .._lazy import finished
 from ._lease import Lease, Lock, _task
-from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+from ._recipes import Election, Heartbeat, Members, Nodes, Watch
 from ._work import Joining, Once, ShardGroup
 
 if TYPE_CHECKING:
@@ -38,27 +38,7 @@ class Client(BaseClient):
     NotApplied, and a change also OutcomeUnknown.
     """
 
-    @overload
     def lease(
-        self,
-        name: str,
-        *,
-        timeout: float | Timespan | None = None,
-        raise_on_loss: bool = True,
-        reentrant: bool = False,
-        **options: Unpack[LeaseOptions],
-    ) -> Lock: ...
-    @overload
-    def lease(
-        self,
-        name: str,
-        *,
-        timeout: float | Timespan | None = None,
-        raise_on_loss: bool = True,
-        reentrant: bool = False,
-        **options: Unpack[LeaseArguments],
-    ) -> Lock: ...
-    def lease(  # type: ignore[misc]
         self,
         name: str,
         *,
@@ -89,15 +69,7 @@ class Client(BaseClient):
             return None
         return [lock._hand_out(owner, hold) for lock, hold in zip(wanted, holds)]
 
-    @overload
     def singleton(
-        self, name: str, *, timeout: float | Timespan | None = 0, **options: Unpack[LeaseOptions]
-    ) -> Callable[[Callable[P, Awaitable[T]]], Callable[P, Coro[T | None]]]: ...
-    @overload
-    def singleton(
-        self, name: str, *, timeout: float | Timespan | None = 0, **options: Unpack[LeaseArguments]
-    ) -> Callable[[Callable[P, Awaitable[T]]], Callable[P, Coro[T | None]]]: ...
-    def singleton(  # type: ignore[misc]
         self, name: str, *, timeout: float | Timespan | None = 0, **options: Unpack[LeaseOptions]
     ) -> Callable[[Callable[P, Awaitable[T]]], Callable[P, Coro[T | None]]]:
         """Makes a function run under a lease, which `tenure.current_lease` returns to it.
@@ -120,19 +92,11 @@ class Client(BaseClient):
 
         return decorate
 
-    @overload
-    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election: ...
-    @overload
-    def election(self, name: str, **options: Unpack[LeaseArguments]) -> Election: ...
-    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election:  # type: ignore[misc]
+    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election:
         """Returns an election. By default `stop_before` is a third of the duration, and `renew_every` 2/15 of it."""
         return Election(self, election_spec(self.namespace, name, options))
 
-    @overload
-    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat: ...
-    @overload
-    def heartbeat(self, node: str = "", **options: Unpack[LeaseArguments]) -> Heartbeat: ...
-    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:  # type: ignore[misc]
+    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:
         """Returns the heartbeat of a node. The defaults are the host name, the namespace `nodes` and 40 s."""
         spec = heartbeat_spec(node, options)
         return Heartbeat(self, lambda session: Standing(session, spec))
@@ -145,38 +109,14 @@ class Client(BaseClient):
         """Returns the members of a group."""
         return Members(self, namespace or self.namespace, group)
 
-    @overload
-    def shard_group(self, name: str, count: int, **options: Unpack[LeaseOptions]) -> Joining: ...
-    @overload
-    def shard_group(self, name: str, count: int, **options: Unpack[LeaseArguments]) -> Joining: ...
-    def shard_group(self, name: str, count: int, **options: Unpack[LeaseOptions]) -> Joining:  # type: ignore[misc]
+    def shard_group(self, name: str, count: int, **options: Unpack[LeaseOptions]) -> Joining:
         """Joins the workers among whom the cluster divides the shards 0 to `count` - 1. The default `drain` is 30 s.
 
         Await the result, or use it with `async with`. Raises Refused if the group has another count.
         """
         return Joining(ShardGroup(self, name, count, options))
 
-    @overload
     def once(
-        self,
-        name: str,
-        due: datetime,
-        *,
-        at_most_once: bool = False,
-        timeout: float | Timespan | None = None,
-        **options: Unpack[LeaseOptions],
-    ) -> Once: ...
-    @overload
-    def once(
-        self,
-        name: str,
-        due: datetime,
-        *,
-        at_most_once: bool = False,
-        timeout: float | Timespan | None = None,
-        **options: Unpack[LeaseArguments],
-    ) -> Once: ...
-    def once(  # type: ignore[misc]
         self,
         name: str,
         due: datetime,
@@ -191,14 +131,6 @@ class Client(BaseClient):
         Its normal end completes the run. With `at_most_once` the run is completed before the block begins.
         """
         return Once(self, run_spec(self.namespace, name, due, options), timeout, at_most_once)
-
-    @overload
-    def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards: ...
-    @overload
-    def shards(self, group: str, count: int, **options: Unpack[LeaseArguments]) -> Shards: ...
-    def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards:  # type: ignore[misc]
-        """Returns a share of the shards 0 to `count` - 1, which the members divide themselves. Prefer `shard_group`."""
-        return Shards(self, lambda session: Sharding(session, group, count, options))
 
     async def get(
         self, name: str, *, namespace: str = "", queue: bool = False, stale: bool = False
@@ -219,11 +151,7 @@ class Client(BaseClient):
         """Watches the changes of one lease, or of all in a namespace, in order and without gaps."""
         return Watch(self, Events(self._session, name, options))
 
-    @overload
-    async def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo: ...
-    @overload
-    async def put(self, name: str, *, namespace: str = "", **options: Unpack[PutArguments]) -> LeaseInfo: ...
-    async def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo:  # type: ignore[misc]
+    async def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo:
         """Creates or edits a lease. Without a field to edit it only creates. After OutcomeUnknown, get the lease."""
         return await self._call(calls.put, self._path(name, namespace), options).result()
 

@@ -15,7 +15,7 @@ class Lost(BaseLost):
 
     async def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the hold is over."""
-        return await self._hold.ended(optional_seconds("timeout", timeout), or_yield=self._or_yield)
+        return await self._hold.ended(optional_seconds("timeout", timeout))
 
 
 class YieldRequested(BaseYieldRequested):
@@ -38,7 +38,7 @@ class Lease(BaseLease):
     @property
     def lost(self) -> Lost:
         """Returns the event that is set `stop_before` seconds before the deadline at the latest."""
-        return Lost(self._hold, self._ends_at_yield)
+        return Lost(self._hold)
 
     @property
     def yield_requested(self) -> YieldRequested:

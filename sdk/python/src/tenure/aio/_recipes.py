@@ -1,17 +1,14 @@
-"""Watches, elections, heartbeats, groups and shards for asyncio."""
+"""Watches, elections, heartbeats, nodes and members for asyncio."""
 
 from __future__ import annotations
 
 import asyncio
-import builtins
-import sys
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
-from typing import TYPE_CHECKING, overload
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
 
 from .._base import BaseClient, BaseElection, BaseHeartbeat, BaseWatch
 from .._core import calls
-from .._core.acquire import LeaseArguments, LeaseOptions
+from .._core.acquire import LeaseOptions
 from .._core.hold import Hold
 from .._core.runtime import T
 from .._core.standing import Standing, group_selector, member_spec, members_of, nodes_of
@@ -63,27 +60,6 @@ class Watch(BaseWatch[T]):
         self.close()
 
 
-def _cancellations() -> int:
-    """Returns the number of pending cancellations of this task. Python counts them since 3.11."""
-    if sys.version_info >= (3, 11) and (task := asyncio.current_task()):
-        return task.cancelling()
-    return 0
-
-
-@contextmanager
-def _keeping_cancellation(lease: Lease) -> Iterator[None]:
-    """Raises CancelledError for a term that was both lost and cancelled, even if its work has caught that."""
-    earlier = _cancellations()
-    try:
-        yield
-    except Exception as error:
-        # Before Python 3.13, a TaskGroup that fails can leave a cancellation of its own in the count.
-        is_miscounted = sys.version_info < (3, 13) and isinstance(error, getattr(builtins, "ExceptionGroup", ()))
-        if lease._was_lost() and _cancellations() > earlier and not is_miscounted:
-            raise asyncio.CancelledError from error
-        raise
-
-
 class Election(BaseElection):
     """An election, in which one candidate leads and the others wait by priority and then by arrival."""
 
@@ -133,26 +109,8 @@ class Election(BaseElection):
             return term, start.start(call, run_work, "tenure-work")
 
         if not shutdown.is_set():
-            await run_to_end(Run(candidate, Callbacks(start, start_work, on_stopped, on_new_leader, check)), shutdown)
-
-    async def campaign(self) -> Lease:
-        """Waits until this candidate leads, through any outage. Release the lease to resign. Raises Refused."""
-        return Lease(self._client._session, await self._campaign().result())
-
-    async def run(self, work: Callable[[Lease], Awaitable[T]], *, campaign_again: bool = True) -> T:
-        """Calls `work` whenever this candidate leads. The work is cancelled when the lease is lost.
-
-        Campaigns again after a loss, whatever the work has raised since. If the work ends while it leads, resigns and
-        passes on its result or its error.
-        The work is told of a yield as of a loss, and the lease is renewed until it has ended or the drain time is over.
-
-        With `campaign_again=False` a loss ends the call, which raises the error of the work or else LeaseLost.
-        """
-        while True:
-            lease = await self.campaign()
-            with self._until_lost(lease, campaign_again), _keeping_cancellation(lease):
-                async with lease:
-                    return finished(await work(lease))
+            callbacks = Callbacks(start, start_work, on_stopped, on_new_leader, check)
+            await run_to_end(Run(candidate, callbacks, shutdown.is_set), shutdown)
 
     async def leader(self) -> Leader | None:
         """Returns the elected leader, or None if nobody leads."""
@@ -185,14 +143,6 @@ class Heartbeat(BaseHeartbeat[Lease]):
         await self.stop()
 
 
-class Shards(Heartbeat):
-    """A membership in a group that divides numbered shards among its live members."""
-
-    def owned(self) -> dict[int, Lease]:
-        """Returns the lease of each shard that this process owns now. A shard that moves loses its lease first."""
-        return self._owned()
-
-
 class Nodes:
     """The nodes that send heartbeats, or have sent some."""
 
@@ -215,11 +165,7 @@ class Members:
     def __init__(self, client: BaseClient, namespace: str, group: str) -> None:
         self._client, self._namespace, self._group, self._selector = client, namespace, group, group_selector(group)
 
-    @overload
-    def member(self, name: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat: ...
-    @overload
-    def member(self, name: str = "", **options: Unpack[LeaseArguments]) -> Heartbeat: ...
-    def member(self, name: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:  # type: ignore[misc]
+    def member(self, name: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:
         """Returns a heartbeat that makes this process a member while it runs. The default name is unique."""
         group = self._namespace, self._group
         return Heartbeat(self._client, lambda session: Standing(session, member_spec(*group, name, options)))

@@ -18,6 +18,7 @@ from .._durations import Timespan, optional_seconds
 from .._election.calls import Call
 from .._election.run import Run
 from .._election.term import BaseCancelled, BaseTerm
+from ._lease import Lost
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -134,6 +135,11 @@ class Term(BaseTerm):
         """Returns the event that tells the work to return. Work that never uses it is cancelled as a task."""
         self._call.is_listening = True
         return Cancelled(self)
+
+    @property
+    def lost(self) -> Lost:
+        """Returns the event that is set once the lease has ended, for work that goes on after its cancellation."""
+        return Lost(self._hold)
 
     async def publish(self, data: str | bytes) -> None:
         """Replaces the data that others see, at most 4 KiB, and keeps the token. Raises LeaseLost after a loss."""

@@ -19,6 +19,7 @@ from .._core.runs import due_time_of
 from .._core.runtime import log
 from .._core.session import Job
 from .._core.standing import election_spec
+from .._election.candidate import Candidate
 
 _SECOND = timedelta(seconds=1)
 # As with `tenure cron --overlap skip`, a run has until the third due time after its own, and at least an hour.
@@ -29,6 +30,12 @@ _MAX_DELAY, _MAX_DELAY_SHARE = timedelta(minutes=1), 0.1
 _REPORT_TIMEOUT = 1.0
 # The jobs whose reports the cluster has refused, so that each is warned of once.
 _unreported: set[str] = set()
+
+
+def wait_for_lease(client: Client, name: str, duration: float) -> Lease:
+    """Waits as a candidate, through any outage, for work that must run on the caller's thread. Raises Refused."""
+    candidate = Candidate(client._session, election_spec(client.namespace, name, {"duration": duration}))
+    return Lease(client._session, candidate.campaign().wait())
 
 
 class Schedule(NamedTuple):
@@ -125,7 +132,7 @@ class DueRun:
         self._time = datetime.now(timezone.utc)
         with suppress(_NoRun):
             return self._acquire(spec, math.inf)
-        return self._client.election(self._name, duration=duration).campaign()
+        return wait_for_lease(self._client, self._name, duration)
 
     def begin(self, lease: Lease) -> None:
         """Makes the release of a lease from `lock` complete the run, however that ends."""
@@ -169,7 +176,7 @@ class DueRun:
         try:
             lease = self._acquire(Spec(self._client.namespace, self._name, {}), _REPORT_TIMEOUT)
             if not lease:
-                raise NotAcquired("somebody else holds its lease")
+                raise NotAcquired("another client holds its lease")
             with lease:
                 lease.set_result(result)
                 if completes:
@@ -235,7 +242,7 @@ class DueRun:
         self._plan(hold, self._time)
         planned, wanted = self.record.next_due_time, hold.next_run and hold.next_run.due_time
         if planned != wanted and (planned > hold.due_time if planned else not has_ended):
-            # A cluster before version 8 has no such record.
+            # The run goes on even if another process has changed the record, or the policy forbids this.
             with suppress(TenureError):
                 run = self._schedule.run_at(hold.due_time)
                 self._client._call(jobs.expect, self._path, hold.holder, self.record, run).wait()

@@ -74,7 +74,7 @@ class TenureScheduler(Scheduler):  # type: ignore[misc]
         try:
             return float(min([self.max_interval, *map(self._tick_or_log, list(self.schedule.values()))]))
         except (NotApplied, OutcomeUnknown) as error:
-            log.warning("Celery beat sends nothing until the cluster answers: %s", error)
+            log.warning("Celery beat sends nothing until the cluster responds: %s", error)
             return RETRY_DELAY
         finally:
             self._disconnect()

@@ -19,7 +19,7 @@ from .._core.threads import start_real
 from .._current import running_under
 from .._durations import seconds
 from ._records import LastRun
-from ._runs import DueRun, Schedule
+from ._runs import DueRun, Schedule, wait_for_lease
 
 # The exit code after a loss, which is EX_TEMPFAIL.
 EXIT_LOST = 75
@@ -108,7 +108,7 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
                     return None, None
                 return due.lock(seconds("duration", self.lease_duration), waits=waits), due
         if waits:
-            return client.election(name, duration=self.lease_duration).campaign(), None
+            return wait_for_lease(client, name, self.lease_duration), None
         return client.lease(name, duration=self.lease_duration).acquire(blocking=False), None
 
     def _has_just_run(self, client: Client, name: str, options: dict[str, Any]) -> bool:
@@ -133,7 +133,7 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
         def is_due_after(time: datetime) -> bool:
             return (now - time).total_seconds() >= interval
 
-        # Releases have made this name safe twice, and their processes must meet those of this one.
+        # Existing jobs are stored under a name that was made safe twice.
         name = safe_name(name)
         check = None if options.get("ignore_min_interval") else is_due_after
         while True:

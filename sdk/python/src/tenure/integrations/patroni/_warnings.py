@@ -55,7 +55,7 @@ def _of_credentials(section: Mapping[str, Any]) -> Iterator[str]:
             yield "token must be one word of ASCII"
     elif file := section.get("token_file"):
         try:
-            if not _TOKEN.fullmatch(files.text(files.read("token_file", file)).strip()):
+            if not files.token(file, files.read("token_file", file)):
                 yield f"{files.describe('token_file', file)} must contain a token, which is one word of ASCII"
         except files.Unusable as error:
             yield str(error)
