@@ -5,6 +5,8 @@
 
 mod accounts;
 mod ask;
+pub mod cluster;
+mod endings;
 mod relaxed_jobs;
 mod sharing;
 mod work;
@@ -82,6 +84,25 @@ struct Recorded {
     answers: Value,
 }
 
+impl Recorded {
+    fn read(file: &Path) -> anyhow::Result<Self> {
+        let text = fs::read(file).with_context(|| format!("cannot read {}: run release-data", file.display()))?;
+        Ok(serde_json::from_slice(&text)?)
+    }
+
+    fn write(&self, file: &Path) -> anyhow::Result<()> {
+        Ok(fs::write(file, serde_json::to_string(self)?.replace("},\"", "},\n\"") + "\n")?)
+    }
+
+    /// Returns a line for each of these answers that differs from the release's.
+    fn differences(&self, today: &Value) -> Vec<String> {
+        let (mut fields, mut found) = (BTreeSet::new(), Vec::new());
+        collect_fields(&self.answers, &mut fields);
+        compare("", &self.answers, today, &fields, &mut found);
+        found
+    }
+}
+
 /// Returns the folder of a release.
 #[must_use]
 pub fn folder(release: &Release) -> PathBuf {
@@ -90,14 +111,8 @@ pub fn folder(release: &Release) -> PathBuf {
 
 /// Opens data of a release with this build, and returns a line for each answer that differs from the release's.
 pub async fn differences(release: &Release, kind: Kind) -> anyhow::Result<Vec<String>> {
-    let (_, file) = kind.files(release);
-    let text = fs::read(&file).with_context(|| format!("cannot read {}: run release-data", file.display()))?;
-    let Recorded { revisions, answers } = serde_json::from_slice(&text)?;
-    let today = open_and_ask(release, kind, None, revisions).await?;
-    let (mut fields, mut found) = (BTreeSet::new(), Vec::new());
-    collect_fields(&answers, &mut fields);
-    compare("", &answers, &today, &fields, &mut found);
-    Ok(found)
+    let recorded = Recorded::read(&kind.files(release).1)?;
+    Ok(recorded.differences(&open_and_ask(release, kind, None, recorded.revisions).await?))
 }
 
 /// Prepares one replica that writes nothing by itself, and takes a snapshot early.

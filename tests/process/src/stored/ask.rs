@@ -13,6 +13,7 @@ use tonic::{Response, Status};
 
 use super::{
     Kind, PARTS, Revisions,
+    endings::{self, DEAD_HOLDERS},
     write::{WAITERS, request, waiting},
 };
 use crate::{
@@ -29,6 +30,8 @@ struct Answers {
     api: Api,
     messages: DescriptorPool,
     all: Map<String, Value>,
+    /// The wall clock before the first question, in seconds.
+    begun: i64,
 }
 
 pub(super) async fn start_and_ask(
@@ -37,8 +40,7 @@ pub(super) async fn start_and_ask(
     kind: Kind,
     revisions: Revisions,
 ) -> anyhow::Result<Value> {
-    let (begun, messages) = (clock::wall_seconds(), DescriptorPool::decode(v1::FILE_DESCRIPTOR_SET)?);
-    let mut answers = Answers { api: replica.api.clone(), messages, all: Map::new() };
+    let mut answers = Answers::of(&replica.api)?;
     replica.spawn()?;
     replica.ready().await?;
     let leases = answers.read(kind).await?;
@@ -49,17 +51,33 @@ pub(super) async fn start_and_ask(
             answers.all.insert(format!("kubernetes {namespace}"), object);
         }
     }
-    answers.repeat_requests().await?;
+    answers.repeat_requests(release).await?;
     answers.histories(&leases).await?;
     let events = soon(events(&replica.api, revisions)).await;
     answers.note("events", "WatchResponse", events.context("a watch does not reach the last change")?)?;
     answers.renew(&leases, release).await?;
-    let mut answers = Value::Object(answers.all);
-    settle("", &mut answers, revisions.last, &(begun..=clock::wall_seconds()));
-    Ok(answers)
+    Ok(answers.settled(revisions))
+}
+
+/// Asks a running replica about every lease with its holders, tokens and queue, and changes nothing.
+pub(super) async fn read_leases(api: &Api, revisions: Revisions) -> anyhow::Result<Value> {
+    let mut answers = Answers::of(api)?;
+    answers.read(Kind::Killed).await?;
+    Ok(answers.settled(revisions))
 }
 
 impl Answers {
+    fn of(api: &Api) -> anyhow::Result<Self> {
+        let messages = DescriptorPool::decode(v1::FILE_DESCRIPTOR_SET)?;
+        Ok(Self { api: api.clone(), messages, all: Map::new(), begun: clock::wall_seconds() })
+    }
+
+    fn settled(self, revisions: Revisions) -> Value {
+        let mut answers = Value::Object(self.all);
+        settle("", &mut answers, revisions.last, &(self.begun..=clock::wall_seconds()));
+        answers
+    }
+
     /// Notes an answer, which is a message of this name or the code of an error.
     fn note(&mut self, question: &str, name: &str, answer: Result<impl Message, Status>) -> anyhow::Result<()> {
         let descriptor = self.messages.get_message_by_name(&format!("tenure.v1.{name}")).context("no such message")?;
@@ -101,7 +119,7 @@ impl Answers {
     }
 
     /// Repeats requests that wait, hold, have ended or are barred, and tries a place beyond the limit of a queue.
-    async fn repeat_requests(&mut self) -> anyhow::Result<()> {
+    async fn repeat_requests(&mut self, release: &Release) -> anyhow::Result<()> {
         let waiters = PARTS.iter().flat_map(|part| WAITERS.iter().chain(&["too-many"]).map(|it| waiting(part, it)));
         let others = [
             ("held", "holder"),
@@ -112,7 +130,8 @@ impl Answers {
             ("declared", "barred"),
         ];
         let others = PARTS.iter().flat_map(|part| others.map(|(name, holder)| request(part, name, holder)));
-        for request in waiters.chain(others) {
+        let dead = PARTS.iter().flat_map(|part| DEAD_HOLDERS.map(|holder| request(part, "abandoned", holder)));
+        for request in waiters.chain(others).chain(dead.filter(|_| release.version >= endings::VERSION)) {
             let question = format!("acquire {}/{} as {}", request.namespace, request.name, request.holder);
             self.note(&question, "AcquireResponse", self.api.acquire(request).await)?;
         }

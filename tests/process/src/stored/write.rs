@@ -8,8 +8,8 @@ use tenure_client::{Client, Tls};
 use tonic::Streaming;
 
 use super::{
-    HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, accounts, folder, lone_replica, open_and_ask, relaxed_jobs,
-    sharing, tar, work,
+    HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, accounts, cluster, endings, folder, lone_replica, open_and_ask,
+    relaxed_jobs, sharing, tar, work,
 };
 use crate::{
     Api, api,
@@ -27,20 +27,22 @@ pub(super) const WAITERS: [&str; 2] = ["next", "next-but-one"];
 /// The time by which the clock is set back for the backup. No machine restores a backup from its future.
 const BACKUP_AGE_SECONDS: i64 = 10 * 365 * 86_400;
 
-/// Writes the folder of a release: the data of each kind, and what the release answers about it.
+/// Writes the folder of a release: the data of each kind, and what the release answers about it. Data that is recorded
+/// already is never written again.
 pub async fn write(release: &Release) -> anyhow::Result<()> {
-    let dir = folder(release);
-    ensure!(!dir.exists(), "{} exists, and the data of a release is written only once", dir.display());
-    fs::create_dir_all(&dir)?;
+    fs::create_dir_all(folder(release))?;
     for &kind in Kind::of(release) {
         let (data, file) = kind.files(release);
+        if data.exists() {
+            continue;
+        }
         let revisions = store(release, kind, &data).await?;
         // Answers tell the times in the data from later ones by their seconds.
         tokio::time::sleep(Duration::from_secs(2)).await;
         let answers = open_and_ask(release, kind, Some(release), revisions).await?;
-        fs::write(file, serde_json::to_string(&Recorded { revisions, answers })?.replace("},\"", "},\n\"") + "\n")?;
+        Recorded { revisions, answers }.write(&file)?;
     }
-    Ok(())
+    cluster::write(release).await
 }
 
 /// Returns the request with which a holder asks for a lease. It is the same whenever it is repeated.
@@ -77,29 +79,9 @@ async fn store(release: &Release, kind: Kind, data: &Path) -> anyhow::Result<Rev
             streams.clear();
             as_user(replica, release, &dir.join(namespace), namespace).await?;
         }
-        leases(&api, namespace).await?;
-        if release.version >= work::VERSION {
-            work::results(&api, namespace).await?;
-        }
-        if release.version >= accounts::VERSION {
-            accounts::jobs(&api, namespace).await?;
-        }
-        if release.version >= relaxed_jobs::VERSION {
-            relaxed_jobs::jobs(&api, namespace).await?;
-        }
-        later_features(replica, release, namespace).await?;
-        for namespace in &PARTS[..=n] {
-            let waiters = WAITERS.map(|holder| waiting(namespace, holder)).into_iter();
-            for request in waiters.chain(sharing::waiting(release, namespace)).chain(work::waiting(release, namespace))
-            {
-                streams.push(wait(&api, request).await?);
-            }
-        }
-        if release.version >= sharing::VERSION {
-            sharing::yields(&api, namespace).await?;
-        }
+        store_part(replica, release, n, &mut streams).await?;
         if n == 0 {
-            snapshot_index = fill_until_snapshot(&api).await?;
+            snapshot_index = fill_until_snapshot(&api, &api).await?;
             // The rest must stay in the log.
             fs::write(&replica.config, fs::read_to_string(&replica.config)?.replace("64KiB", "64MiB"))?;
         }
@@ -120,7 +102,41 @@ async fn store(release: &Release, kind: Kind, data: &Path) -> anyhow::Result<Rev
     cluster.passed().map(|()| Revisions { first, last })
 }
 
-async fn put(api: &Api, namespace: &str, name: &str) -> anyhow::Result<v1::Lease> {
+/// Stores one of [`PARTS`]. The waiters of this part and of the earlier ones are attached for as long as `streams` is kept.
+pub(super) async fn store_part(
+    replica: &Replica,
+    release: &Release,
+    n: usize,
+    streams: &mut Vec<Streaming<v1::AcquireResponse>>,
+) -> anyhow::Result<()> {
+    let (api, namespace) = (&replica.api, PARTS[n]);
+    leases(api, namespace).await?;
+    if release.version >= work::VERSION {
+        work::results(api, namespace).await?;
+    }
+    if release.version >= accounts::VERSION {
+        accounts::jobs(api, namespace).await?;
+    }
+    if release.version >= relaxed_jobs::VERSION {
+        relaxed_jobs::jobs(api, namespace).await?;
+    }
+    if release.version >= endings::VERSION {
+        endings::store(api, namespace).await?;
+    }
+    later_features(replica, release, namespace).await?;
+    for namespace in &PARTS[..=n] {
+        let waiters = WAITERS.map(|holder| waiting(namespace, holder)).into_iter();
+        for request in waiters.chain(sharing::waiting(release, namespace)).chain(work::waiting(release, namespace)) {
+            streams.push(wait(api, request).await?);
+        }
+    }
+    if release.version >= sharing::VERSION {
+        sharing::yields(api, namespace).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn put(api: &Api, namespace: &str, name: &str) -> anyhow::Result<v1::Lease> {
     let request = v1::PutRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
     api.lease.clone().put(request).await?.into_inner().lease.context("a put shows the lease")
 }
@@ -227,22 +243,22 @@ async fn restart(replica: &mut Replica, config: &str) -> anyhow::Result<()> {
 }
 
 /// Joins a queue, or comes back to it. The waiter is attached for as long as the stream is kept.
-async fn wait(api: &Api, request: v1::AcquireRequest) -> anyhow::Result<Streaming<v1::AcquireResponse>> {
+pub(super) async fn wait(api: &Api, request: v1::AcquireRequest) -> anyhow::Result<Streaming<v1::AcquireResponse>> {
     let mut answers = api.lease.clone().acquire(request).await?.into_inner();
     let answer = answers.message().await?.and_then(|answer| answer.result);
     ensure!(matches!(answer, Some(v1::acquire_response::Result::Queued(_))), "{answer:?}");
     Ok(answers)
 }
 
-/// Writes until a snapshot has all that was written before, and returns its index.
-async fn fill_until_snapshot(api: &Api) -> anyhow::Result<u64> {
+/// Writes until the snapshot of one replica has all that was written before, and returns its index.
+pub(super) async fn fill_until_snapshot(api: &Api, of_replica: &Api) -> anyhow::Result<u64> {
     let wanted = api.status().await?.applied_index;
     // A put that changes nothing fills the log, and not the snapshot.
     let annotations = [("text".to_owned(), "x".repeat(200))].into();
     let put = v1::PutRequest { name: "filler".into(), annotations, ..Default::default() };
     for _ in 0..10_000 {
         api.lease.clone().put(put.clone()).await?;
-        let index = api.status().await?.snapshot_index;
+        let index = of_replica.status().await?.snapshot_index;
         if index >= wanted {
             return Ok(index);
         }
