@@ -4,8 +4,6 @@
 //! The crate does not validate messages. Its generated code is committed, so it builds without protoc or a generator.
 #![allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
 
-mod first_release;
-
 /// Formats a numbered request id, as [`v1::AcquireRequest::request_id`] describes it. Choose `client` at random once,
 /// and count its requests from 1 in `number`. Choose `random` for each request, so that nobody can guess the id, and so
 /// that two copies of one process do not create the same id.
@@ -16,9 +14,6 @@ pub fn numbered_request_id(client: u64, number: u64, random: u128) -> String {
 
 /// The public API.
 pub mod v1 {
-    #[doc(hidden)]
-    pub use hold::EndReason;
-
     include!("generated/tenure.v1.rs");
     include!("generated/methods.rs");
 

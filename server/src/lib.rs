@@ -1,5 +1,5 @@
-//! `tenured`: one replica of Tenure. [`run()`] gets everything environmental from outside, and [`Embedded`] runs a
-//! replica inside another program.
+//! `tenured`: one replica of Tenure. [`Embedded`] runs a replica inside another program, from
+//! [`config::Settings::load`] or [`config::Settings::parse`]. Everything else is internal, and may change in any release.
 //!
 //! The path of a write: `api::grpc` checks it, `replica::write` brings it to the raft leader and into an entry,
 //! `cluster::consensus` replicates the entry, and `replica::applied` applies it to the [`tenure_lease::LeaseTable`].
@@ -9,24 +9,27 @@ mod base;
 mod cluster;
 pub mod config;
 mod ports;
+#[doc(hidden)]
 pub mod recovery;
 mod replica;
 mod run;
 mod storage;
 
-pub use api::access::{TOKEN_PREFIX, explain_policy};
-#[doc(hidden)]
-pub use base::log_queue;
-pub use base::{clock, descriptors, log_level};
-pub use ports::net;
-pub use recovery::check;
-pub use replica::applied::ApplyObserver;
+pub use run::embedded::Embedded;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub use run::fuzzing;
-pub use run::{
-    embedded::Embedded,
-    lifecycle::{Environment, Supervision, check_files, check_security_files, run},
-    machine,
+// The programs of this package and the simulation need these.
+#[doc(hidden)]
+pub use {
+    api::access::{TOKEN_PREFIX, explain_policy},
+    base::{clock, descriptors, log_level, log_queue},
+    ports::net,
+    recovery::check,
+    replica::applied::ApplyObserver,
+    run::{
+        lifecycle::{Environment, Supervision, check_files, run},
+        machine,
+    },
+    storage::disk,
 };
-pub use storage::disk;

@@ -7,11 +7,6 @@ use protox::prost_reflect::prost_types::FileDescriptorSet;
 const PROTOS: &str = "../../proto/proto";
 const PUBLIC: &[&str] = &["tenure/v1/lease.proto", "tenure/v1/cluster.proto", "tenure/v1/access.proto"];
 const PEER: &[&str] = &["tenure/peer/v1/peer.proto", "tenure/peer/v1/log.proto", "tenure/peer/v1/pages.proto"];
-/// The messages whose deprecated fields are on the wire, but not in the structs. `proto/src/first_release.rs` says why.
-const WITH_TWINS: &[&str] = &["ResponseHeader", "Member", "AddMemberRequest"];
-/// The methods that services have gained since a release. Programs that implement a service need not have them.
-const ADDED_METHODS: &[&str] =
-    &["r#yield", "complete", "update_job", "init", "report", "abandon", "explain", "list_ended"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={PROTOS}");
@@ -22,8 +17,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The compiler encodes the set itself, because the types of prost would drop the options with the HTTP routes.
     fs::write(out.join("tenure_v1.bin"), public.encode_file_descriptor_set())?;
     fs::write(out.join("methods.rs"), methods(&public.file_descriptor_set())?)?;
-    let mut all = protox::compile([PUBLIC, PEER].concat(), [PROTOS])?;
-    leave_out_twins(&mut all);
+    let all = protox::compile([PUBLIC, PEER].concat(), [PROTOS])?;
     tonic_prost_build::configure()
         .bytes(".tenure.v1.Lease.holder_data")
         .bytes(".tenure.v1.AcquireRequest.holder_data")
@@ -38,34 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".tenure.peer.v1.Report.report")
         .bytes(".tenure.peer.v1")
         .compile_fds(all)?;
-    // This attribute must follow the derive, where no option of the generator puts one.
-    let mut code = fs::read_to_string(out.join("tenure.v1.rs"))?;
-    for name in WITH_TWINS {
-        let head = format!("pub struct {name} {{");
-        code = code.replace(&head, &format!("#[prost(prost_path = \"crate::first_release::plain\")]\n{head}"));
-    }
-    for method in ADDED_METHODS {
-        give_default_body(&mut code, method).ok_or(format!("the generated service has no method {method}"))?;
-    }
-    Ok(fs::write(out.join("tenure.v1.rs"), code)?)
-}
-
-/// Makes a method of a service's trait answer UNIMPLEMENTED, unless it is implemented.
-fn give_default_body(code: &mut String, method: &str) -> Option<()> {
-    // The method of the client has `&mut self`, and so only that of the trait begins like this.
-    let head = format!("async fn {method}(\n            &self,");
-    let start = code.find(&head)?;
-    let end = start + code[start..].find(';')?;
-    code.replace_range(end..=end, " { let _ = request; Err(tonic::Status::unimplemented(\"\")) }");
-    Some(())
-}
-
-/// Removes the deprecated fields of the messages in [`WITH_TWINS`].
-fn leave_out_twins(all: &mut FileDescriptorSet) {
-    let public = all.file.iter_mut().filter(|file| file.package() == "tenure.v1");
-    for message in public.flat_map(|file| &mut file.message_type).filter(|it| WITH_TWINS.contains(&it.name())) {
-        message.field.retain(|field| !field.options.as_ref().is_some_and(|options| options.deprecated()));
-    }
+    Ok(())
 }
 
 /// Writes an enum of all methods of the public API, so that code which must know every method can match on it.

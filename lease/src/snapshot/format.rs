@@ -16,10 +16,9 @@ pub(super) const FORMAT_WITH_WORK: u32 = 6;
 pub(super) const FORMAT_WITH_ACCOUNTS: u32 = 7;
 /// The format of tables that have provisional accounts and the pauses of deleted jobs.
 pub(super) const FORMAT_WITH_RELAXED_JOBS: u32 = 8;
-/// The format of tables of cluster version 11. Its layout is that of format 8, but earlier releases must not load it.
-pub(super) const FORMAT_OF_VERSION_11: u32 = 9;
-/// The newest format.
-pub(super) const FORMAT: u32 = FORMAT_OF_VERSION_11;
+/// The newest format, which is that of cluster version 12. Formats 9 and 10 have the layout of format 8, but a release
+/// must not load a table whose rules it lacks.
+pub(super) const FORMAT: u32 = 10;
 /// The mark that follows the table, and again the additions. Without it, a file that lost its end could be read as a
 /// smaller table.
 pub(super) const END: u32 = 0x454e_4454;

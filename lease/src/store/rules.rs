@@ -101,7 +101,8 @@ impl Rules {
                 8 => Some(6),
                 9 => Some(7),
                 10 => Some(8),
-                11.. => Some(9),
+                11 => Some(9),
+                12.. => Some(10),
             },
 
             allows_first_release_limits: version == 0,

@@ -803,7 +803,7 @@ pub struct QueuedOutcome {
     /// The lease, with its present holder.
     #[prost(message, optional, tag = "3")]
     pub lease: ::core::option::Option<super::super::v1::Lease>,
-    /// The stamp of the entry that gave this answer, in milliseconds of the lease clock. Earlier raft leaders leave it unset.
+    /// The stamp of the entry that gave this answer, in milliseconds of the lease clock.
     #[prost(uint64, optional, tag = "4")]
     pub stamp_ms: ::core::option::Option<u64>,
 }
@@ -818,21 +818,12 @@ pub struct ReleasedOutcome {
     pub lease: ::core::option::Option<super::super::v1::Lease>,
 }
 /// Why a command was refused.
-#[derive(Clone, PartialEq, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refusal {
-    /// The reason as a number, which is all that the first release sends and reads; 0 if it knows no such reason.
-    #[prost(uint32, tag = "1")]
-    pub kind: u32,
-    /// The value that goes with `kind`.
-    #[prost(uint64, tag = "2")]
-    pub a: u64,
-    /// 1 if a lease that is in use has a deadline, which is then in `a`.
-    #[prost(uint64, tag = "3")]
-    pub b: u64,
     /// The reason, with what the client is told about it.
     #[prost(
         oneof = "refusal::Reason",
-        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
     )]
     pub reason: ::core::option::Option<refusal::Reason>,
 }
@@ -857,16 +848,6 @@ pub mod refusal {
         /// How long that hold lasts unless it is renewed, in milliseconds.
         #[prost(uint64, tag = "3")]
         pub left_ms: u64,
-    }
-    /// The rules that a command breaks.
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct BrokenRules {
-        /// What is wrong, by the field of the client's request.
-        #[prost(map = "string, string", tag = "1")]
-        pub descriptions: ::std::collections::HashMap<
-            ::prost::alloc::string::String,
-            ::prost::alloc::string::String,
-        >,
     }
     /// The command would exceed a quota that it carries.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -932,7 +913,7 @@ pub mod refusal {
         }
     }
     /// The reason, with what the client is told about it.
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Reason {
         /// The entry had no effect, because raft leadership changed. The command can be sent again.
         #[prost(bool, tag = "5")]
@@ -978,10 +959,6 @@ pub mod refusal {
         /// The lease has this renew_revision, and if_renew_revision names another. 0 if there is no such lease.
         #[prost(uint64, tag = "18")]
         CurrentRenewRevision(u64),
-        /// The command breaks these rules. It stands for the violations of a JobResult while the cluster may have replicas
-        /// of the first release, which would take those for an unknown outcome.
-        #[prost(message, tag = "19")]
-        BrokenRules(BrokenRules),
     }
 }
 /// Identifies a term of raft leadership.
@@ -1102,7 +1079,7 @@ pub struct AppendRequest {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendResponse {
     /// With a conflict: some log ids of the follower in ascending order, ending with its last one. They only tell the
-    /// raft leader where to try next, and acknowledge nothing. Replicas before 0.1.5 neither send nor read them.
+    /// raft leader where to try next, and acknowledge nothing.
     #[prost(message, repeated, tag = "4")]
     pub conflict_hint: ::prost::alloc::vec::Vec<LogId>,
     /// Whether the follower has the entries.
@@ -1144,12 +1121,11 @@ pub struct VoteRequest {
     /// The present raft leader asked the candidate to take over, so that voters need not wait until they miss it.
     #[prost(bool, tag = "3")]
     pub leadership_transfer: bool,
-    /// The entry that set the candidate's latest membership, in which the candidate has found its own replica id. Replicas
-    /// before 0.1.6 do not check that, and leave this field unset.
+    /// The entry that set the candidate's latest membership, in which the candidate has found its own replica id.
     #[prost(message, optional, tag = "4")]
     pub membership: ::core::option::Option<LogId>,
     /// For a pre-vote: the candidate cannot connect to the raft leader. A voter that has also seen the leader's connection
-    /// close and cannot connect need not wait for the election timeout. Replicas before 0.1.6 ignore this field.
+    /// close and cannot connect need not wait for the election timeout.
     #[prost(bool, tag = "5")]
     pub leader_is_gone: bool,
 }
@@ -1588,16 +1564,16 @@ pub struct HelloResponse {
     /// The version of the replica.
     #[prost(string, tag = "7")]
     pub version: ::prost::alloc::string::String,
-    /// The newest format of entries that the replica can apply; 0 from versions that know none after 4.
+    /// The newest format of entries that the replica can apply.
     #[prost(uint32, tag = "8")]
     pub supported_version: u32,
-    /// The newest format of entries that the replica would apply at its next start; 0 stands for 4 or less.
+    /// The cluster version, as far as the replica has applied the log.
     #[prost(uint32, tag = "9")]
     pub needed_version: u32,
     /// The state from which the replica waits to found a cluster. Unset if it has none.
     #[prost(message, optional, tag = "10")]
     pub restored: ::core::option::Option<BackupHead>,
-    /// Tells this process from another one with a copy of its data directory; 0 from releases before 0.1.4.
+    /// Tells this process from another one with a copy of its data directory.
     #[prost(fixed64, tag = "11")]
     pub process_id: u64,
     /// True if it has heard neither that it is a member, by a committed entry, nor that it was removed.
@@ -1609,7 +1585,7 @@ pub struct HelloResponse {
     /// True while the replica is handling a call of ClusterService.Init.
     #[prost(bool, tag = "14")]
     pub is_init_requested: bool,
-    /// The node ids in the replica's `members` setting. Replicas before 0.1.6 send none.
+    /// The node ids in the replica's `members` setting.
     #[prost(uint64, repeated, tag = "15")]
     pub initial_members: ::prost::alloc::vec::Vec<u64>,
     /// The id of a running cluster that has just called this empty replica as one of its members; otherwise empty.
@@ -1618,6 +1594,9 @@ pub struct HelloResponse {
     /// True if the replica has files to check, and responds to CheckFiles.
     #[prost(bool, tag = "17")]
     pub checks_files: bool,
+    /// The oldest cluster version that the replica serves; 0 from a release that serves them all, and so never migrates.
+    #[prost(uint32, tag = "18")]
+    pub oldest_served_version: u32,
 }
 /// Asks for a FileReport.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -25,18 +25,12 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 struct ConsoleReplica {
     service: Arc<Service>,
     metrics: Box<dyn Fn() -> String + Send + Sync>,
-    /// Origins in addition to the advertised addresses, such as published container ports.
-    published_urls: Vec<String>,
     /// The moment at which somebody first looked at the cluster of a ready replica, with the lease clock of then.
     first_look: Mutex<Option<(Duration, LeaseTime)>>,
 }
 
 /// Returns the routes of the console, or none if it is off. `metrics` makes the metrics page.
-pub(crate) fn console(
-    service: &Arc<Service>,
-    published_urls: Vec<String>,
-    metrics: Box<dyn Fn() -> String + Send + Sync>,
-) -> axum::Router {
+pub(crate) fn console(service: &Arc<Service>, metrics: Box<dyn Fn() -> String + Send + Sync>) -> axum::Router {
     let config = &service.parts.config;
     if config.operations.console.mode == ConsoleMode::Off {
         return axum::Router::new();
@@ -48,8 +42,7 @@ pub(crate) fn console(
         has_tls: has_tls(&config.security),
         api_url: api.map(|address| url(config.security.client.is_some(), address)),
     };
-    let replica =
-        ConsoleReplica { service: Arc::clone(service), metrics, published_urls, first_look: Mutex::default() };
+    let replica = ConsoleReplica { service: Arc::clone(service), metrics, first_look: Mutex::default() };
     let readiness = service.parts.readiness.clone();
     let ready = axum::routing::get(move || std::future::ready(readiness_for_pages(readiness.is_ready())));
     tenure_console::router(Arc::new(replica), settings).route("/ui/ready", ready)
@@ -183,7 +176,7 @@ impl Replica for ConsoleReplica {
         }
         let known = self.service.headers.leadership.current();
         let advertised = known.nodes.values().map(|member| url(has_tls(&config.security), &member.node.http_address));
-        advertised.chain(self.published_urls.iter().cloned()).collect()
+        advertised.chain(config.operations.console.published_urls.iter().cloned()).collect()
     }
 
     fn endpoint(&self) -> Option<String> {

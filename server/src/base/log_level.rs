@@ -27,16 +27,6 @@ const FOLDERS: [(&str, &str); 8] = [
     ("storage", "backup_file wire identity disk log"),
     ("base", "log_level telemetry descriptors clock backoff batcher failpoint remedy"),
 ];
-/// Other names of modules, which the releases have offered, each with the path of its module.
-const ALIASES: [(&str, &str); 7] = [
-    ("recovery::survivors", "recovery::prepare::survivors"),
-    ("service", "api::grpc"),
-    ("service::console", "api::console"),
-    ("admission::log_throttle", "base::log_throttle"),
-    ("run::data_dir", "run::lifecycle::data_dir"),
-    ("run::ports", "run::lifecycle::ports"),
-    ("run::supervision", "run::lifecycle::supervision"),
-];
 
 /// Returns the filter for a level, or for directives such as `info,tenure_server::write=debug`. A module
 /// without a level logs everything.
@@ -73,10 +63,10 @@ fn with_full_paths(directive: &str) -> Vec<String> {
     let in_folders = FOLDERS
         .iter()
         .flat_map(|(folder, modules)| modules.split(' ').map(move |module| (module, format!("{folder}::{module}"))));
-    for (alias, path) in in_folders.chain(ALIASES.map(|(alias, path)| (alias, path.to_owned()))) {
-        if alias == name || name.strip_prefix(alias).is_some_and(|inner| inner.starts_with("::")) {
-            all.push(format!("tenure_server::{path}{}{rest}", &name[alias.len()..]));
-        } else if alias.starts_with(name) && !name.is_empty() {
+    for (short, path) in in_folders {
+        if short == name || name.strip_prefix(short).is_some_and(|inner| inner.starts_with("::")) {
+            all.push(format!("tenure_server::{path}{}{rest}", &name[short.len()..]));
+        } else if short.starts_with(name) && !name.is_empty() {
             all.push(format!("tenure_server::{path}{rest}"));
         }
     }
@@ -214,11 +204,11 @@ mod tests {
     }
 
     #[test]
-    fn every_other_name_leads_to_a_module() {
+    fn every_short_name_leads_to_a_module() {
         let in_folders = FOLDERS
             .iter()
             .flat_map(|(folder, modules)| modules.split(' ').map(move |module| format!("{folder}/{module}")));
-        for path in in_folders.chain(ALIASES.map(|(_, path)| path.replace("::", "/"))) {
+        for path in in_folders {
             let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(path);
             assert!(path.is_dir() || path.with_extension("rs").is_file(), "{}", path.display());
         }

@@ -6,7 +6,6 @@ pub mod clock;
 pub mod descriptors;
 pub(crate) mod failpoint;
 pub mod log_level;
-#[doc(hidden)]
 pub mod log_queue;
 pub(crate) mod log_throttle;
 pub(crate) mod memory;

@@ -12,6 +12,8 @@ pub struct ConsoleSettings {
     pub mode: ConsoleMode,
     /// The origins at which browsers reach the consoles of the cluster. Empty: the addresses that the members advertise.
     pub urls: Vec<String>,
+    /// The origins that are tried beside the advertised addresses, such as published container ports.
+    pub published_urls: Vec<String>,
 }
 
 /// Parses the comma-separated URLs of `TENURE_CONSOLE_URLS`. An invalid one is skipped with a warning, because Compose
@@ -77,7 +79,7 @@ impl ConsoleSection {
             parse_origin(url.get_ref()).ok_or_else(|| source.error_at(url, "console.urls", message))
         };
         let urls = self.urls.iter().map(origin).collect::<Result<_, _>>()?;
-        Ok(ConsoleSettings { mode, urls })
+        Ok(ConsoleSettings { mode, urls, published_urls: Vec::new() })
     }
 }
 

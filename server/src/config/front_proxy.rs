@@ -14,7 +14,7 @@ const MAX_PREFIX: usize = 32;
 
 /// The certificates whose owners may speak for others.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FrontProxy {
+pub struct FrontProxy {
     /// The PEM file with the authorities that sign them.
     pub(crate) ca: PathBuf,
     /// The common names that they may have.

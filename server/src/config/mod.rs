@@ -21,7 +21,7 @@ use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 pub(crate) use console::published_urls;
 pub use console::{ConsoleMode, ConsoleSettings};
 pub use file::ConfigError;
-pub(crate) use front_proxy::FrontProxy;
+pub use front_proxy::FrontProxy;
 pub use issuer::{JwtIssuer, KeySetSource, KeySetUrl};
 pub use operations::{AutopilotSettings, BackupSettings, BackupTarget, Operations};
 pub use security::{
@@ -43,33 +43,15 @@ pub struct Settings {
     pub log: LogFormat,
     /// The level of log lines. `None`: the file names none.
     pub log_level: Option<String>,
-    pub(crate) additions: Additions,
+    /// The address to bind for the failover port. `None`: the replica has no such port.
+    pub(crate) failover: Option<String>,
     /// The file as it was written, to tell what a later one changes.
     document: toml::Table,
 }
 
-/// The settings that only a file can give. Programs build a [`Config`] by all of its fields, so it cannot have new ones.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Additions {
-    /// The file that the settings were read from.
-    pub(crate) file: Option<ConfigFile>,
-    /// The address to bind for the failover port. `None`: the replica has no such port.
-    pub(crate) failover: Option<String>,
-    /// `None`: nobody may speak for others.
-    pub(crate) front_proxy: Option<Arc<FrontProxy>>,
-    /// True if this replica serves clients as a learner, and is never promoted to a voter.
-    pub(crate) stays_learner: bool,
-    /// True if no renewal waits for others to share its log entry.
-    pub(crate) immediate_renewals: bool,
-    /// True if the replica neither announces nor accepts standby connections.
-    pub(crate) rejects_standbys: bool,
-    /// The largest number of connections to each of the ports `client` and `kube`. `None`: it follows the memory.
-    pub(crate) connections: Option<u64>,
-}
-
 /// The file that a replica was started with.
 #[derive(Clone, Debug)]
-pub(crate) struct ConfigFile {
+pub struct ConfigFile {
     pub(crate) path: PathBuf,
     /// The data directory that the file named then. `--data-dir` may have overridden it.
     pub(crate) data_dir: PathBuf,
@@ -136,6 +118,44 @@ pub struct Config {
     pub security: Security,
     /// Scheduled backups, the autopilot, traces and the console. All of them are off by default.
     pub operations: Operations,
+    /// The proxy that may speak for Kubernetes clients. `None`: nobody may speak for others.
+    pub front_proxy: Option<Arc<FrontProxy>>,
+    /// True if this replica serves clients as a learner, and is never promoted to a voter.
+    pub stays_learner: bool,
+    /// True if renewals may wait for others to share their log entry.
+    pub batch_renewals: bool,
+    /// True if the replica announces and accepts standby connections.
+    pub standby_connections: bool,
+    /// The file that the settings were read from.
+    pub file: Option<ConfigFile>,
+}
+
+impl Config {
+    /// Returns the default settings of a replica that waits to be added to a cluster.
+    #[must_use]
+    pub fn new(node_id: u64, data_dir: PathBuf, advertise: Addresses) -> Self {
+        Self {
+            node_id,
+            data_dir,
+            advertise,
+            initial_members: Vec::new(),
+            bootstrap: false,
+            raft: RaftTiming::default(),
+            limits: ServiceLimits::default(),
+            snapshot_log_bytes: DEFAULT_SNAPSHOT_LOG_BYTES,
+            history: true,
+            server_identity: Some(DEFAULT_SERVER_IDENTITY),
+            host_name: String::new(),
+            expired_holder: ExpiredHolder::default(),
+            security: Security::default(),
+            operations: Operations::default(),
+            front_proxy: None,
+            stays_learner: false,
+            batch_renewals: true,
+            standby_connections: true,
+            file: None,
+        }
+    }
 }
 
 /// Parses a duration as configuration files write it, such as "50ms" or "1.5s".
@@ -220,6 +240,8 @@ pub struct ServiceLimits {
     pub leases_per_namespace: u64,
     /// The greatest number of waiters for a lease. Default 10,000.
     pub waiters_per_lease: u32,
+    /// The greatest number of connections to each of the ports `client` and `kube`. `None`: it follows the memory.
+    pub connections: Option<u64>,
     /// The greatest number of connections to the client port from one source address. Default: a quarter of what the
     /// port accepts.
     pub connections_per_source: Option<usize>,
@@ -246,6 +268,7 @@ impl Default for ServiceLimits {
             queue: 65_536,
             leases_per_namespace: 2_000_000,
             waiters_per_lease: 10_000,
+            connections: None,
             connections_per_source: None,
             watch_queue: 1_024,
         }

@@ -4,8 +4,6 @@ pub(crate) mod backup;
 pub mod check;
 pub(crate) mod prepare;
 
-#[doc(hidden)]
 pub use backup::download;
-#[doc(hidden)]
 pub use prepare::{Host, Prepared};
 pub use prepare::{Survivors, check_backup, restore};

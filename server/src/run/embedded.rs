@@ -68,6 +68,7 @@ impl Embedded {
     ///
     /// # Errors
     /// The thread cannot be started.
+    #[doc(hidden)]
     pub fn start_on(
         sockets: Sockets,
         config: Config,

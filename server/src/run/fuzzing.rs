@@ -19,7 +19,7 @@ use crate::{
     replica::{history, write::rules},
     storage::{
         identity,
-        wire::{entry, format::WITH_PUT_HOLD, outcome},
+        wire::{entry, outcome},
     },
 };
 
@@ -31,7 +31,7 @@ pub fn entry(bytes: &[u8]) -> Result<(Entry, u32), String> {
 /// Encodes an entry of the log.
 #[must_use]
 pub fn entry_bytes(proposer: RaftLeaderId, stamp: LeaseTime, commands: &[peer::Command]) -> Vec<u8> {
-    entry::encode_entry(WITH_PUT_HOLD, proposer, stamp, UnixMillis(1_800_000_000_000), commands.iter(), 0).to_vec()
+    entry::encode_entry(proposer, stamp, UnixMillis(1_800_000_000_000), commands.iter(), 0).to_vec()
 }
 
 /// Tells whether a command from another replica would be accepted into the log.

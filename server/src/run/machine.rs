@@ -12,12 +12,12 @@ use tokio::{
 
 use crate::{
     base::{clock::SystemClock, descriptors::Descriptors, memory},
-    config::{Additions, Addresses, Config, Settings},
+    config::{Addresses, Config, Settings},
     ports::{
         admission::ConnectionLimits,
         net::{Listeners, Network, accept},
     },
-    run::lifecycle::{Environment, Extras, Supervision},
+    run::lifecycle::{Environment, Supervision},
     storage::disk::SystemDisk,
 };
 
@@ -113,7 +113,8 @@ pub struct Sockets {
     /// `None`: the replica has no port for Kubernetes clients.
     kube: Option<std::net::TcpListener>,
     network: Network,
-    extras: Extras,
+    /// The address of the failover port, which is bound only while the replica is ready.
+    failover: Option<std::net::SocketAddr>,
 }
 
 impl Sockets {
@@ -139,18 +140,11 @@ impl Sockets {
         } else {
             sockets.with_kube(&settings.listen.kube, &source)?
         };
-        if let Some(addr) = &settings.additions.failover {
+        if let Some(addr) = &settings.failover {
             let tried = sockets.network.listen(addr).and_then(|listener| listener.local_addr());
-            sockets.extras.failover =
+            sockets.failover =
                 Some(tried.with_context(|| format!("cannot listen on {addr} ({})", source("failover")))?);
         }
-        let Additions { front_proxy, stays_learner, immediate_renewals, rejects_standbys, connections, .. } =
-            settings.additions.clone();
-        sockets.extras =
-            Extras { front_proxy, stays_learner, immediate_renewals, rejects_standbys, connections, ..sockets.extras };
-        sockets.extras.config_file.clone_from(&settings.additions.file);
-        sockets.extras.console_urls =
-            crate::config::published_urls(&std::env::var("TENURE_CONSOLE_URLS").unwrap_or_default());
         Ok(sockets)
     }
 
@@ -158,7 +152,6 @@ impl Sockets {
     ///
     /// # Errors
     /// The kernel does not report an address.
-    #[doc(hidden)]
     pub fn local_addresses(&self) -> std::io::Result<Addresses> {
         let of = |listener: &std::net::TcpListener| listener.local_addr().map(|address| address.to_string());
         let kube = self.kube.as_ref().map(of).transpose()?.unwrap_or_default();
@@ -180,7 +173,7 @@ impl Sockets {
             http: bind("http", &addresses.http)?,
             kube: None,
             network,
-            extras: Extras::default(),
+            failover: None,
         })
     }
 
@@ -223,12 +216,16 @@ impl Sockets {
         if config.host_name.is_empty() {
             config.host_name = kernel_host_name();
         }
+        config.limits.connections =
+            config.limits.connections.or_else(|| memory::limit().map(ConnectionLimits::for_memory));
+        config.operations.console.published_urls =
+            crate::config::published_urls(&std::env::var("TENURE_CONSOLE_URLS").unwrap_or_default());
         if self.kube.is_none() {
             config.advertise.kube.clear();
         }
         let Addresses { client, peer, http, kube } = self.local_addresses()?;
         let kube = if kube.is_empty() { "off" } else { &kube };
-        let failover = self.extras.failover.map(tracing::field::display);
+        let failover = self.failover.map(tracing::field::display);
         tracing::info!(node = config.node_id, %client, %peer, %http, %kube, failover, "listening");
         let clients = ClientThread::start("clients", tracing::Span::current(), runtime()?)?;
         let pool = runtime_for_handshakes(MAX_HANDSHAKE_THREADS)?;
@@ -246,6 +243,7 @@ impl Sockets {
         let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
         let environment = Environment {
             listeners,
+            failover: self.failover,
             clients: Some(clients.handle()),
             connector: Arc::new(self.network.remembering_in(&config.data_dir)),
             clock,
@@ -257,9 +255,7 @@ impl Sockets {
             reload,
             supervision,
         };
-        let connections = self.extras.connections.or_else(|| memory::limit().map(ConnectionLimits::for_memory));
-        let extras = Extras { connections, ..self.extras };
-        crate::run::lifecycle::run_with(config, environment, extras, Box::pin(stop)).await
+        crate::run(config, environment, stop).await
     }
 }
 

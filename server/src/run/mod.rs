@@ -4,7 +4,6 @@
 mod bugs;
 pub(crate) mod embedded;
 #[cfg(feature = "fuzzing")]
-#[doc(hidden)]
 pub mod fuzzing;
 pub(crate) mod lifecycle;
 pub mod machine;

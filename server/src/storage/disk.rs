@@ -46,7 +46,6 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     fn size(&self, path: &Path) -> io::Result<u64>;
 
     /// Returns the number of bytes that can still be written to a directory. `None`: that is not known.
-    #[doc(hidden)]
     fn free_bytes(&self, _dir: &Path) -> Option<u64> {
         None
     }
@@ -72,15 +71,20 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
 
     /// Passes the entries after the snapshot to `each`, until it returns `false`. No replica may be using the data
     /// directory.
-    #[doc(hidden)]
-    fn read_log(&self, data_dir: &Path, expected: Expected, each: &mut EntryVisitor<'_>) -> anyhow::Result<()> {
-        let log = self.open_log(&data_dir.join(log::DIR), expected)?.log;
-        Ok(log.read(expected.snapshot_index.map_or(0, |index| index + 1), u64::MAX, each)?)
+    fn read_log(&self, data_dir: &Path, expected: Expected, each: &mut EntryVisitor<'_>) -> anyhow::Result<()>;
+    /// Does the same as [`Disk::read_log`] without verifying the log. It ends at a record that cannot be read, and may
+    /// include entries that were later truncated.
+    fn skim_log(
+        &self,
+        data_dir: &Path,
+        snapshot_index: Option<u64>,
+        each: &mut EntryVisitor<'_>,
+    ) -> anyhow::Result<()> {
+        self.read_log(data_dir, Expected { snapshot_index, ..Expected::default() }, each)
     }
 }
 
 /// A function that receives log entries, and returns `false` to stop.
-#[doc(hidden)]
 pub type EntryVisitor<'a> = dyn FnMut(LogPosition, Record) -> io::Result<bool> + 'a;
 
 /// A disk as `run` takes it.
@@ -228,6 +232,15 @@ impl Disk for SystemDisk {
             log::copy(data_dir).context("cannot copy the log to a temporary directory; TMPDIR chooses another one")?;
         let log = log::open(&copy.path().join(log::DIR), expected)?.log;
         Ok(log.read(expected.snapshot_index.map_or(0, |index| index + 1), u64::MAX, each)?)
+    }
+
+    fn skim_log(
+        &self,
+        data_dir: &Path,
+        snapshot_index: Option<u64>,
+        each: &mut EntryVisitor<'_>,
+    ) -> anyhow::Result<()> {
+        Ok(log::check::skim(&data_dir.join(log::DIR), snapshot_index, each)?)
     }
 }
 

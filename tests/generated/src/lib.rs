@@ -1,7 +1,7 @@
 //! Checks that `proto/src/generated` has what `build.rs` generates from the proto files.
 //!
-//! The code is committed so that users build without the generator. They do not inherit our lock file, and `build.rs`
-//! patches the generator's output, so a new version of the generator could otherwise break their builds.
+//! The code is committed so that users build without the generator. They do not inherit our lock file, so a new
+//! version of the generator could otherwise break their builds.
 #![cfg(test)]
 
 use std::{env, fs, path::Path};

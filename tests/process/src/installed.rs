@@ -42,9 +42,9 @@ pub fn sdk_candidate(language: &str) -> anyhow::Result<PathBuf> {
     Ok(dir.join("candidate"))
 }
 
-/// Builds the `tenured` of a release from the history of git, and returns its folder.
+/// Builds `tenured` and `tenure` of a release from the history of git, and returns their folder.
 pub fn release(release: &Release) -> anyhow::Result<PathBuf> {
-    once(&format!("tenured-{}", release.name()), |dir| {
+    once(&format!("release-{}", release.name()), |dir| {
         // The releases share their dependencies, so they are built in one target folder, one at a time.
         let target = binaries::scratch().join("releases");
         let _turn = lock(&target)?;
@@ -58,9 +58,12 @@ pub fn release(release: &Release) -> anyhow::Result<PathBuf> {
             ("CARGO_PROFILE_DEV_DEBUG", "false"),
             ("CARGO_INCREMENTAL", "0"),
         ]);
-        run(cargo.args(["build", "--quiet", "--locked", "-p", "tenure-server", "--target-dir"]).arg(&target))?;
+        cargo.args(["build", "--quiet", "--locked", "-p", "tenure-server", "-p", "tenure-cli"]);
+        run(cargo.arg("--target-dir").arg(&target))?;
         fs::create_dir_all(dir.join("bin"))?;
-        fs::copy(target.join("debug/tenured"), dir.join("bin/tenured"))?;
+        for program in ["tenured", "tenure"] {
+            fs::copy(target.join("debug").join(program), dir.join("bin").join(program))?;
+        }
         Ok(())
     })
 }

@@ -110,9 +110,6 @@ impl Machine {
         let plan = &self.run.plan;
         let setup = self.setup.borrow().clone();
         Config {
-            node_id: self.id,
-            data_dir: self.data_dir(),
-            advertise: net::addresses(&self.name, self.peer_port.get()),
             initial_members: setup.members,
             bootstrap: setup.bootstrap,
             raft: plan.raft,
@@ -125,9 +122,9 @@ impl Machine {
             history: false,
             server_identity: None,
             host_name: self.name.clone(),
-            expired_holder: Default::default(),
             operations: Operations { autopilot: plan.autopilot, ..Operations::default() },
             security: Security { client: plan.authenticated.then(client_security), ..Security::default() },
+            ..Config::new(self.id, self.data_dir(), net::addresses(&self.name, self.peer_port.get()))
         }
     }
 
@@ -190,6 +187,7 @@ impl Machine {
             started: AtomicBool::new(false),
         };
         let environment = Environment {
+            failover: None,
             listeners,
             clients: None,
             connector: Arc::new(PeerDialer {

@@ -12,10 +12,7 @@ use super::{
     status, validate,
     write::accepted,
 };
-use crate::{
-    api::access::{Need, Permissions, Verb},
-    storage::wire::format::WITH_ABANDON,
-};
+use crate::api::access::{Need, Permissions, Verb};
 
 impl Guarded for v1::AbandonRequest {
     fn check(&self, permissions: &Permissions) -> Result<(), Status> {
@@ -31,8 +28,6 @@ pub(super) async fn abandon(
 ) -> Result<v1::AbandonResponse, Status> {
     let Call { request, timeout, router, permissions, .. } = service.begin(request)?;
     let command = validate::abandon(request)?;
-    // The guard sends this call by itself, so it must not end the way back from an upgrade.
-    service.need_version(WITH_ABANDON, timeout).await?;
     if command.items.is_empty() {
         return Ok(v1::AbandonResponse { header: service.header(), outcomes: Vec::new() });
     }

@@ -28,7 +28,7 @@ use tonic::{Request, Status};
 use super::{
     Author, DEFAULT_TIMEOUT, NoOutcome, Service,
     call::{ChangeCall, of_lease},
-    lease_name, old_sdks,
+    lease_name,
     queued::QueuedCall,
     status, validate,
 };
@@ -39,7 +39,7 @@ use crate::{
         waiting::{QueueTicket, RequestName, Turn, Turns, WaiterUpdates},
         write::SubmitError,
     },
-    storage::wire::{format::WITH_VALID_FOR, outcome::shards_mismatch_from_wire, public::lease_to_wire},
+    storage::wire::{outcome::shards_mismatch_from_wire, public::lease_to_wire},
 };
 
 pub(super) type ResponseStream = BoxStream<'static, Result<v1::AcquireResponse, Status>>;
@@ -51,12 +51,8 @@ pub(super) async fn acquire(
     // A replica whose wall clock is behind refuses no run that the majority would accept.
     let majority_ms = request.get_ref().due_time.map_or(0, |_| service.parts.members.majority_unix_ms());
     let wall_ms = service.parts.clock.wall_unix_ms().max(majority_ms);
-    let may_be_shed = old_sdks::may_shed_wait(&request) && !bug!("bug_keeps_waiters");
     let convert = |request| validate::acquire(request, &service.parts.config.limits, wall_ms);
     let ChangeCall { command: mut acquire, by, timeout } = service.begin_change(request, convert)?;
-    if acquire.terms.is_some_and(|terms| terms.follows_job) {
-        service.need_job_records(timeout).await?;
-    }
     let permissions = by.permissions.clone();
     let minted = acquire.request_id.is_empty();
     if minted {
@@ -76,8 +72,6 @@ pub(super) async fn acquire(
     // An earlier call keeps its turn for long only while no raft leader answers it.
     let turn = tokio::time::timeout(timeout, cleanup.turn()).await;
     let _turn = turn.map_err(|_| status::submit(&SubmitError::NoLeader(timeout)))?;
-    // This is asked before the command is submitted, so that the answer holds for any entry that may grant it.
-    let may_send_valid_for = ticket.is_some() && cleanup.by.router.uses_version(WITH_VALID_FOR);
     let mut outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, time_left()).await;
     if minted && outcome.as_ref().is_ok_and(is_overtaken) {
         // The caller knows nothing of numbers, and nothing overtakes a free-form id.
@@ -89,10 +83,10 @@ pub(super) async fn acquire(
         none => none.into_status(&lease_name(acquire.key.as_ref())),
     })?;
     let queued_at = match &outcome.kind {
-        Some(OutcomeKind::Queued(queued)) if may_send_valid_for => queued.stamp_ms.map(LeaseTime),
+        Some(OutcomeKind::Queued(queued)) if ticket.is_some() => queued.stamp_ms.map(LeaseTime),
         _ => None,
     };
-    let mut call = AcquireCall { service: service.clone(), permissions, acquire, received_at, queued_at, may_be_shed };
+    let mut call = AcquireCall { service: service.clone(), permissions, acquire, received_at, queued_at };
     if bug!("bug_valid_since_first_attempt") {
         call.queued_at = call.queued_at.and(call.waiting_since());
     }
@@ -147,7 +141,6 @@ pub(super) struct AcquireCall {
     /// The stamp of the entry that answered this very call with a place in the queue, if the caller may act before its
     /// claim. The place can be older than the call, because any process may repeat a request.
     queued_at: Option<LeaseTime>,
-    pub(super) may_be_shed: bool,
 }
 
 /// The outcome of an acquire command that was not refused.

@@ -247,7 +247,7 @@ impl Guarded for v1::WatchRequest {
     }
 
     fn while_shedding(&self) -> WhileShedding {
-        // Released SDKs give a watch up if no replica accepts it for 10 s, and they must outlast a lost quorum.
+        // The SDKs of 0.1.6 give a watch up if no replica accepts it for 10 s, and they must outlast a lost quorum.
         if self.after_revision == 0 { WhileShedding::Reject } else { WhileShedding::ServeAndClose }
     }
 }

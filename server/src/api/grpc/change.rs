@@ -22,7 +22,7 @@ use crate::{
     api::access::{Need, Permissions, Verb},
     ports::admission::Caller,
     replica::write::{Router, SubmitError, rules},
-    storage::wire::{format::WITH_REPORTS, nature::Nature, outcome::refusal_from_wire},
+    storage::wire::{nature::Nature, outcome::refusal_from_wire},
 };
 
 /// The reason in the audit for a caller that has tried to use the hold of another.
@@ -88,7 +88,7 @@ impl Service {
         mut change: Change<'_>,
         timeout: Duration,
     ) -> Result<Outcome, NoOutcome> {
-        if interrupts_holder(&change.command) && self.parts.router.uses_version(WITH_REPORTS) {
+        if interrupts_holder(&change.command) {
             let address = by.caller.as_ref().and_then(Caller::source).map(|source| source.to_string());
             change.command.client_address = address.unwrap_or_default();
         }

@@ -70,22 +70,11 @@ impl Cluster {
 /// what a joint membership does to it.
 fn health(id: u64, reported: Option<&MemberProgress>, survey: &Survey, change: Option<&str>) -> v1::MemberHealth {
     let answer = survey.0.get(&id).cloned().unwrap_or(Err("was added just now"));
-    let unfinished = change.map(|change| {
-        format!(
-            "{change}, and that change is not finished. A Raft leader before 0.1.4 never finishes it: transfer Raft \
-             leadership to an upgraded voter"
-        )
-    });
+    let unfinished = change.map(|change| format!("{change}, and that change is not finished"));
     let (problem, unchanged_ms) = match (reported, &answer) {
         (Some(reported), _) if !reported.problem.is_empty() => (reported.problem.as_str(), reported.unchanged_ms),
         (_, Err(why)) => (*why, 0),
-        (None, _) if survey.has_first_release() => (
-            "is running, but its progress is unknown because there is no Raft leader that is new enough to report it",
-            0,
-        ),
         (None, _) => ("is running, but there is no Raft leader", 0),
-        // A raft leader of the previous release reports no problems.
-        (Some(reported), _) if !reported.reachable => ("does not respond to the Raft leader", 0),
         (Some(reported), _) => unfinished.as_deref().map_or(("", reported.unchanged_ms), |problem| (problem, 0)),
     };
     let unchanged_for = Duration::from_millis(unchanged_ms).try_into().ok().filter(|_| unchanged_ms != 0);

@@ -19,7 +19,6 @@ use crate::{
         history::{Reader, RecordedHold},
         why::{self, Next, Question, together},
     },
-    storage::wire::format::WITH_REPORTS,
 };
 
 /// The number of holds that the lease table keeps for each lease.
@@ -210,8 +209,7 @@ pub(in crate::api) fn explain_all(
 }
 
 fn question<'a>(service: &Service, key: &'a LeaseKey, known: &KnownHolds, at: Option<UnixMillis>) -> Question<'a> {
-    let stores_reports = service.parts.router.uses_version(WITH_REPORTS);
-    Question { key, usage: known.usage, at, now: service.now(), stores_reports }
+    Question { key, usage: known.usage, at, now: service.now() }
 }
 
 /// Returns the group of leases that ended with a hold, among those whose history the caller may read.

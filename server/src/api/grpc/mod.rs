@@ -23,7 +23,6 @@ mod list_slots;
 mod listing;
 mod lost;
 mod offers;
-pub(super) mod old_sdks;
 mod pages;
 mod queued;
 mod random_ids;
@@ -76,8 +75,6 @@ use crate::{
 /// The components of one replica that its ports for clients use. [`crate::run()`] builds them; the handlers share them.
 pub(crate) struct ReplicaParts {
     pub(crate) config: Config,
-    /// True if no renewal is routine.
-    pub(crate) immediate_renewals: bool,
     pub(crate) identity: Identity,
     pub(crate) applied_state: Arc<AppliedState>,
     pub(crate) consensus: Consensus,

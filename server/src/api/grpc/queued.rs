@@ -168,7 +168,7 @@ impl QueuedCall {
                 self.undelivered.obtained = None;
                 Err(why)
             }
-            why = self.call.service.shed(), if self.call.may_be_shed => {
+            why = self.call.service.shed(), if !tenure_lease::bug!("bug_keeps_waiters") => {
                 // The waiter keeps its place, and can resume it at another replica. If it does not, the registry
                 // detaches it as soon as this replica can write again.
                 self.undelivered.obtained = None;

@@ -9,7 +9,7 @@ use crate::{
     storage::wire::public::{duration_ms, duration_to_wire, timestamp_ms, timestamp_to_wire},
 };
 
-/// The header in which HTTP clients can send a report. Replicas before 0.1.6 ignore it, but reject an unknown field.
+/// The header in which HTTP clients can send a report.
 const HEADER: &str = "tenure-report";
 const MAX_DURATION_MS: u64 = 365 * 86_400_000;
 /// The end of the year 9999, after which JSON cannot represent a timestamp.

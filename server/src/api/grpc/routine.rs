@@ -15,7 +15,7 @@ const MAX_HOLDS: usize = 16;
 /// Notes a renewal on a connection, and tells whether it is routine.
 pub(super) fn is_routine(parts: &ReplicaParts, caller: &Caller, tokens: &[u64]) -> bool {
     let silence_ms = caller.note_renewal(parts.clock.readings().monotonic_raw_ns / 1_000_000);
-    if parts.immediate_renewals {
+    if !parts.config.batch_renewals {
         return false;
     }
     // A renewal must not wait for the table while an entry is being applied.

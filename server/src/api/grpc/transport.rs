@@ -20,7 +20,7 @@ use tonic::{
 use tonic_health::pb::health_server::HealthServer;
 use tower::{Layer as _, ServiceExt as _};
 
-use super::{Service, access::AccessInfo, cluster::Cluster, health::Health, lease::Leases, old_sdks};
+use super::{Service, access::AccessInfo, cluster::Cluster, health::Health, lease::Leases};
 use crate::{
     api::access::{Access, AccessLayer},
     ports::{
@@ -201,8 +201,7 @@ pub(crate) async fn serve_clients(
     let shutting_down = CancellationToken::new();
     let services = guarded(&service, client_routes(&service, &shutting_down)).map_request({
         let shutting_down = shutting_down.clone();
-        let address = Arc::<str>::from(&*service.parts.config.advertise.client);
-        move |request| end_reflection(old_sdks::mark(request, &address), &shutting_down)
+        move |request| end_reflection(request, &shutting_down)
     });
     let work = service.pages.drop_unused(&service.parts.applied_state, &*service.parts.disk);
     let served = admission::serve(port.guard(incoming), http2(), services, max_age, shutting_down.clone());

@@ -50,7 +50,7 @@ pub(super) fn acquire(
     };
     let default_wait_ms = if request.shards == 0 { 0 } else { rules::MAX_WAIT.as_secs() * 1_000 };
     let acquire = peer::Acquire {
-        // Members of earlier releases can read a command without terms.
+        // Most commands have no terms, and are smaller without the field.
         terms: Some(terms).filter(|terms| *terms != peer::Terms::default()),
         key: Some(fields::key(request.namespace, request.name)),
         holder: request.holder,

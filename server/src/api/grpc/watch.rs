@@ -14,7 +14,7 @@ use super::{
     call::{Call, of_scope, watched_name},
     header::event_to_wire,
     listing::{Listing, ListingError, PieceLimits},
-    old_sdks, status,
+    status,
     validate::{self, Query},
 };
 use crate::{
@@ -31,7 +31,7 @@ const MAX_BYTES: usize = 256 << 10;
 /// The same size limit for the leases that a watch begins with. It is smaller, because a client that reads nothing
 /// makes the replica keep one such response for each of its watches.
 const MAX_INITIAL_BYTES: usize = 32 << 10;
-/// The longest time for which a stream is silent before it sends a bookmark. Released SDKs give up after 8 s.
+/// The longest time for which a stream is silent before it sends a bookmark. The SDKs give up after 8 s.
 const BOOKMARK_INTERVAL_MS: u64 = 5_000;
 /// The number of moments within that time at which bookmarks are sent. All streams of a connection have the same one, so
 /// that their bookmarks share a packet.
@@ -48,7 +48,6 @@ pub(super) async fn watch(
     request: Request<v1::WatchRequest>,
 ) -> Result<ResponseStream, Status> {
     let connection = request.extensions().get::<Caller>().map_or(0, Caller::connection_id);
-    let may_be_shed = old_sdks::may_shed_watch(service, &request) && !bug!("bug_keeps_watches");
     let Call { request, timeout, source, permissions, .. } = service.begin(request)?;
     let is_shedding = service.parts.shedding.is_on();
     // A replica that sheds its clients will not catch up soon.
@@ -80,7 +79,6 @@ pub(super) async fn watch(
         bookmark: 0,
         phase_ms: connection % BOOKMARK_PHASES * (BOOKMARK_INTERVAL_MS / BOOKMARK_PHASES),
         begun: false,
-        may_be_shed,
         last_status: None,
         grace: is_shedding.then(|| Box::pin(sleep(STALE_WATCH_TIME))),
     };
@@ -171,7 +169,6 @@ struct OpenWatch {
     /// The time within each interval at which a bookmark is due.
     phase_ms: u64,
     begun: bool,
-    may_be_shed: bool,
     /// The status that ends the watch next.
     last_status: Option<Status>,
     /// The time for which the watch lasts, if it has resumed while the replica was shedding its clients.
@@ -215,8 +212,8 @@ impl OpenWatch {
             let batch = tokio::select! {
                 biased;
                 why = ended(&self.service, &self.permissions, &self.scope) => return Err(why),
-                why = shed(&self.service, self.grace.as_mut()), if self.may_be_shed => {
-                    // Released SDKs count their time to resume from the last response, so a bookmark goes first.
+                why = shed(&self.service, self.grace.as_mut()), if !bug!("bug_keeps_watches") => {
+                    // The SDKs of 0.1.6 count their time to resume from the last response, so a bookmark goes first.
                     self.last_status = Some(why);
                     None
                 }

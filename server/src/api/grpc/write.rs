@@ -11,7 +11,7 @@ use tonic::{Request, Status};
 use tonic_types::FieldViolation;
 
 use super::{Change, NoOutcome, Service, call::ChangeCall, lease_name, reports, status, validate};
-use crate::storage::wire::{format::WITH_REPORTS, outcome::refusal_from_wire};
+use crate::storage::wire::outcome::refusal_from_wire;
 
 /// Returns the outcome of a change, or the error if it has none or was refused. The text names the lease as `lease`
 /// does.
@@ -49,13 +49,8 @@ pub(in crate::api) async fn release(
     service: &Service,
     mut request: Request<v1::ReleaseRequest>,
 ) -> Result<v1::ReleaseResponse, Status> {
-    let report = request.get_mut().report.take().or_else(|| reports::from_header(request.metadata()));
-    // A report neither raises the cluster version nor delays a release, so this does not ask the Raft leader.
-    request.get_mut().report = report.filter(|_| service.parts.router.uses_version(WITH_REPORTS));
-    let ChangeCall { mut command, by, timeout } = service.begin_change(request, validate::release)?;
-    if command.result.is_some() && !service.has_results(timeout).await? {
-        command.result = None;
-    }
+    request.get_mut().report = request.get_mut().report.take().or_else(|| reports::from_header(request.metadata()));
+    let ChangeCall { command, by, timeout } = service.begin_change(request, validate::release)?;
     let lease = lease_name(command.key.as_ref());
     match accepted(service.change(&by, CommandKind::Release(command).into(), timeout).await, &lease)? {
         OutcomeKind::Released(released) => Ok(v1::ReleaseResponse {
@@ -72,10 +67,8 @@ pub(super) async fn report(
     request: Request<v1::ReportRequest>,
 ) -> Result<v1::ReportResponse, Status> {
     let ChangeCall { command, by, timeout } = service.begin_change(request, validate::report)?;
-    if service.parts.router.uses_version(WITH_REPORTS) {
-        let lease = lease_name(command.key.as_ref());
-        accepted(service.change(&by, CommandKind::Report(command).into(), timeout).await, &lease)?;
-    }
+    let lease = lease_name(command.key.as_ref());
+    accepted(service.change(&by, CommandKind::Report(command).into(), timeout).await, &lease)?;
     Ok(v1::ReportResponse { header: service.header() })
 }
 
@@ -132,10 +125,7 @@ pub(super) async fn complete(
     service: &Service,
     request: Request<v1::CompleteRequest>,
 ) -> Result<v1::CompleteResponse, Status> {
-    let ChangeCall { mut command, by, timeout } = service.begin_change(request, validate::complete)?;
-    if (command.result.is_some() || command.next.is_some()) && !service.has_results(timeout).await? {
-        (command.result, command.next, command.period_revision) = (None, None, 0);
-    }
+    let ChangeCall { command, by, timeout } = service.begin_change(request, validate::complete)?;
     let lease = lease_name(command.key.as_ref());
     match accepted(service.change(&by, CommandKind::Complete(command).into(), timeout).await, &lease)? {
         OutcomeKind::Put(lease) => {

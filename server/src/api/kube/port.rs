@@ -19,7 +19,7 @@ use super::{
 use crate::{
     api::{
         access::Access,
-        grpc::{Service, old_sdks, own_services, status},
+        grpc::{Service, own_services, status},
     },
     ports::{
         admission::{self, BodyRule, Budget, Busy, NewCalls, Port, Rules, StandbyPaths},
@@ -126,7 +126,6 @@ pub(crate) async fn serve(
         }
         let request = admission::limited(request, BODY);
         if Gateway::serves(request.uri().path()) {
-            let request = old_sdks::mark(request, &service.parts.config.advertise.kube);
             return gateway.answer(request).map(Ok).left_future().right_future();
         }
         let answering = kubernetes.clone().oneshot(request.map(|body| body.map_err(errors::of_body)));

@@ -46,7 +46,10 @@ use crate::{
         applied::AppliedState,
         write::{Proposer, forward},
     },
-    storage::{identity::Identity, wire::format::VERSION},
+    storage::{
+        identity::Identity,
+        wire::format::{OLDEST_SERVED, VERSION},
+    },
 };
 
 /// The largest number of calls under way on one connection. A peer needs a handful, and each heartbeat is a call.
@@ -359,9 +362,7 @@ impl peer_service_server::PeerService for PeerService {
         request: Request<ChangeMembersRequest>,
     ) -> Result<Response<ChangeMembersResponse>, Status> {
         self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
-        let answer = members::serve(self.members()?, request.into_inner()).await;
-        let version = self.own.applied.as_ref().map_or(VERSION, |state| state.version_in_use());
-        members::answer_for(version, answer).map(Response::new)
+        Ok(Response::new(members::serve(self.members()?, request.into_inner()).await))
     }
 
     async fn compare_members(&self, request: Request<CommittedMembers>) -> Result<Response<CommittedMembers>, Status> {
@@ -405,7 +406,6 @@ impl peer_service_server::PeerService for PeerService {
 
     async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
         let Addresses { client, peer, http, .. } = self.advertise.clone();
-        let snapshot_index = self.consensus.progress().snapshot_index;
         Ok(Response::new(HelloResponse {
             node_id: self.identity.node_id(),
             replica_id: self.identity.replica_id().to_owned(),
@@ -415,7 +415,8 @@ impl peer_service_server::PeerService for PeerService {
             http_address: http,
             version: tenure_text::version::reported(),
             supported_version: VERSION,
-            needed_version: self.own.applied.as_ref().map_or(0, |state| state.version_needed_after(snapshot_index)),
+            needed_version: self.own.applied.as_ref().map_or(0, |state| state.version()),
+            oldest_served_version: OLDEST_SERVED,
             restored: self.own.restored.clone(),
             checks_files: self.own.check_files.is_some(),
             is_unconfirmed: self.consensus.is_unconfirmed(),

@@ -12,9 +12,8 @@ use futures::future::{join_all, try_join_all};
 use tenure_server::{
     Embedded, Supervision,
     config::{
-        Addresses, ClientSecurity, Config, ConsoleMode, ConsoleSettings, DEFAULT_MAX_CONNECTION_AGE,
-        DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, LogFormat, Operations, RaftTiming, Security,
-        ServiceLimits, TlsMode, TlsSettings,
+        Addresses, ClientSecurity, Config, ConsoleMode, ConsoleSettings, DEFAULT_MAX_CONNECTION_AGE, LogFormat,
+        Operations, Security, TlsMode, TlsSettings,
     },
     descriptors::Descriptors,
     machine::{Sockets, runtime},
@@ -112,23 +111,13 @@ fn bind(base_port: u16, k: u16) -> anyhow::Result<Sockets> {
 
 fn config(data_dir: &Path, members: &[Addresses], k: u16) -> Config {
     Config {
-        node_id: u64::from(k) + 1,
-        data_dir: data_dir.join(format!("node-{}", k + 1)),
-        advertise: members[usize::from(k)].clone(),
         initial_members: (1..).zip(members.iter().map(|member| member.peer.clone())).collect(),
         bootstrap: true,
-        raft: RaftTiming::default(),
-        limits: ServiceLimits::default(),
-        snapshot_log_bytes: DEFAULT_SNAPSHOT_LOG_BYTES,
-        history: true,
-        server_identity: Some(DEFAULT_SERVER_IDENTITY),
-        host_name: String::new(),
-        expired_holder: Default::default(),
         operations: Operations {
-            console: ConsoleSettings { mode: ConsoleMode::Write, urls: Vec::new() },
+            console: ConsoleSettings { mode: ConsoleMode::Write, ..ConsoleSettings::default() },
             ..Operations::default()
         },
-        security: Security::default(),
+        ..Config::new(u64::from(k) + 1, data_dir.join(format!("node-{}", k + 1)), members[usize::from(k)].clone())
     }
 }
 

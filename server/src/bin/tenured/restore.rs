@@ -56,7 +56,7 @@ pub(crate) fn recover(args: &Recover) -> anyhow::Result<()> {
         data_dirs.extend(config.as_ref().map(|config| config.data_dir.clone()));
     }
     let members = config.map(|config| config.initial_members).unwrap_or_default();
-    let survivors = Survivors::read_with_members(&data_dirs, &members)?;
+    let survivors = Survivors::read(&data_dirs, &members)?;
     outln!("{survivors}");
     warn(survivors.token_warning());
     if args.preview {

@@ -51,7 +51,7 @@ pub(crate) fn check_config(file: &Path) -> anyhow::Result<()> {
     let config = &settings.config;
     let warnings = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(std::io::stderr);
     warnings.without_time().with_target(false).with_ansi(false).init();
-    runtime()?.block_on(tenure_server::check_files(&settings))?;
+    runtime()?.block_on(tenure_server::check_files(&settings.config))?;
     unit::warn_of_protected_paths(file, config);
     tenure_text::outln!("{} is valid: node {}, data in {}", file.display(), config.node_id, config.data_dir.display());
     Ok(())

@@ -18,8 +18,6 @@ use crate::cluster::peer::{Measured, Peers, Timing};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The number of recent measurements.
 const KEPT_SAMPLES: usize = 16;
-/// The cluster version from which a replica becomes ready while entries overlap.
-const READY_WITHOUT_PAUSES: u32 = 8;
 
 /// The measurements of one member.
 #[derive(Default)]
@@ -68,10 +66,11 @@ impl Surveyor {
             if Peers::hello_on(channel.clone(), &address).await.is_ok() {
                 while self.peers.address_of(id, &member.node) == address {
                     let begun = TypeConfig::now();
-                    let Ok(hello) = Peers::hello_on(channel.clone(), &address).await else { break };
+                    if Peers::hello_on(channel.clone(), &address).await.is_err() {
+                        break;
+                    }
                     self.update(id, |samples| {
                         samples.add(begun.elapsed());
-                        samples.measured.needs_pauses = hello.supported_version < READY_WITHOUT_PAUSES;
                         samples.warn_if_too_far(&self.peers.timing());
                     });
                     if member.voter {

@@ -58,7 +58,7 @@ pub(crate) use election::Stall;
 pub(crate) use leadership::{Member, RaftLeadership};
 pub(crate) use leadership_watch::LeadershipWatch;
 pub(crate) use log_store::LogStore as DiskLog;
-pub(crate) use replay::replay;
+pub(crate) use replay::{members_of_old_log, replay};
 pub(crate) use snapshot::{SnapshotError, SnapshotFile};
 pub(crate) use start::{Recovered, inspect_snapshots, open_log};
 pub(crate) use state_machine::{Effects, Replicated, SnapshotWriter};

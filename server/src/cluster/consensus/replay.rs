@@ -1,4 +1,4 @@
-//! Reads the log of a replica that does not run, for `tenured recover`.
+//! Reads the log of a replica that does not run, without changing it.
 
 use std::{collections::BTreeMap, io, path::Path};
 
@@ -41,4 +41,25 @@ pub(crate) fn replay(
         Ok(true)
     })?;
     Ok(nodes(&membership))
+}
+
+/// Returns the members after the last entry, or `None` as soon as `is_old` rejects an entry. It verifies nothing, so it
+/// is quick enough for every start. Blocks the thread.
+pub(crate) fn members_of_old_log(
+    disk: &dyn Disk,
+    data_dir: &Path,
+    recovered: &Recovered,
+    is_old: impl Fn(&Bytes) -> bool,
+) -> anyhow::Result<Option<BTreeMap<u64, Member>>> {
+    let mut members = Some(recovered.newest().map_or_default(|file| nodes(&file.meta.last_membership)));
+    disk.skim_log(data_dir, recovered.index(), &mut |at, record| {
+        let entry = entry_at(at, record)?;
+        match entry.payload {
+            EntryPayload::Normal(blob) if !is_old(&blob.0) => members = None,
+            EntryPayload::Membership(newer) => members = Some(nodes(&StoredMembership::new(Some(entry.log_id), newer))),
+            EntryPayload::Normal(_) | EntryPayload::Blank => {}
+        }
+        Ok(members.is_some())
+    })?;
+    Ok(members)
 }

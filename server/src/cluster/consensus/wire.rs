@@ -202,7 +202,7 @@ pub(crate) fn appended_from(response: pb::AppendResponse) -> Result<AppendResult
     })
 }
 
-/// Decodes a conflict hint. Replicas before 0.1.5 send none, and openraft then finds the match by bisection.
+/// Decodes a conflict hint. Without a usable one, openraft finds the match by bisection.
 fn hint_from(ids: &[pb::LogId]) -> Result<Option<ConflictHint<TypeConfig>>, WireError> {
     let ids = ids.iter().map(log_id_from).collect::<Result<Vec<_>, _>>()?;
     let is_usable = (1..=MAX_HINT_IDS).contains(&ids.len()) && ids.is_sorted_by_key(LogId::index);

@@ -12,7 +12,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Members, MembershipError, TRANSFER_TIMEOUT, node_of, survey::supported_by};
+use super::{Members, MembershipError, TRANSFER_TIMEOUT, node_of};
 use crate::{
     cluster::consensus::{ChangeMembersError, Member},
     storage::wire::format::VERSION,
@@ -120,10 +120,10 @@ impl Members {
                 )));
             }
         }
-        let supported = supported_by(&hello);
+        let supported = hello.supported_version;
         if supported < VERSION && supported < self.survey().await.needed_version() {
             return Err(MembershipError::Refused(format!(
-                "the replica at {address} supports only cluster version {supported}, and could not read the log: upgrade it first"
+                "the replica at {address} runs an earlier release, and could not read the log: upgrade it first"
             )));
         }
         tracing::info!(node = id, address, replica = node.replica_id, "adding a member");

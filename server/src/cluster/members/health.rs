@@ -119,7 +119,7 @@ impl Reports {
     }
 
     /// Returns a warning for each kind of port at which the survivors of one failure have no room for all connections.
-    /// A single replica has no survivors, and members of older releases do not tell their ports.
+    /// A single replica has no survivors, and a member that has not responded yet has told no ports.
     pub(super) fn crowded_ports(&self) -> Vec<String> {
         if self.members.len() < 2 || self.members.values().any(|report| report.vitals.client_ports.is_empty()) {
             return Vec::new();

@@ -12,10 +12,10 @@ mod changes;
 mod desertion;
 mod error;
 mod file_reports;
-mod first_release;
 mod founding;
 mod health;
 mod init;
+mod old_cluster;
 mod own_membership;
 mod progress;
 mod roll_call;
@@ -31,7 +31,12 @@ use tenure_proto::peer::v1::{
     change_members_request::Change,
 };
 
-pub(crate) use self::{error::MembershipError, first_release::answer_for, init::Init, survey::Survey};
+pub(crate) use self::{
+    error::MembershipError,
+    init::Init,
+    old_cluster::{OldCluster, refuse_old_cluster},
+    survey::Survey,
+};
 use crate::{
     base::{
         backoff::{Backoff, RETRY_DELAY},
@@ -124,15 +129,10 @@ impl Members {
             would_bootstrap: config.bootstrap,
             init: Arc::default(),
             snapshot_log_bytes: config.snapshot_log_bytes,
-            stays_learner: false,
+            stays_learner: config.stays_learner,
             client_ports: Arc::default(),
             changing: Arc::default(),
         }
-    }
-
-    /// Says whether this replica tells the others not to promote it.
-    pub(crate) fn staying_learner(self, stays_learner: bool) -> Self {
-        Self { stays_learner, ..self }
     }
 
     /// Names the ports for clients and their readiness, of which this replica tells the others.
@@ -163,7 +163,6 @@ impl Members {
             let answer = peer.set_log_level(request.clone());
             let result = match tokio::time::timeout(self.peers.patience(LOG_LEVEL_TIMEOUT), answer).await {
                 Ok(Ok(_)) => Ok(()),
-                Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Err("its version is too old".into()),
                 Ok(Err(status)) => Err(PeerError::from(status).to_string()),
                 Err(_) => Err("it did not respond in time".to_owned()),
             };
@@ -244,14 +243,7 @@ impl Members {
 
     /// Has another replica make a change, or with `pass_on` bring it to the raft leader.
     async fn change_at(&self, id: u64, node: &Node, request: ChangeMembersRequest) -> Result<(), MembershipError> {
-        let concerned = match request.change {
-            Some(
-                Change::Add(MemberNode { id, .. }) | Change::Promote(id) | Change::Remove(id) | Change::TransferTo(id),
-            ) => id,
-            None => 0,
-        };
-        let answer = self.peers.dial(id, node).change_members(request).await;
-        let answer = answer.map_err(|status| first_release::error_of(status, concerned))?;
+        let answer = self.peers.dial(id, node).change_members(request).await.map_err(PeerError::from)?;
         answer.into_inner().error.map_or(Ok(()), |error| Err(error.into()))
     }
 }

@@ -9,7 +9,7 @@ use std::{
 use tenure_lease::bug;
 use tenure_proto::peer::v1::{BackupHead, HelloResponse};
 
-use super::node_of;
+use super::{node_of, old_cluster};
 use crate::{
     cluster::peer::{Node, PeerError},
     storage::{backup_file::date, wire::format::VERSION},
@@ -27,8 +27,8 @@ pub(super) struct RollCall {
     pub(super) others: BTreeMap<u64, Node>,
     /// Descriptions of the members that did not respond as expected.
     missing: Vec<String>,
-    /// The node ids of the replicas that belong to a cluster.
-    in_cluster: Vec<u64>,
+    /// The replicas that belong to a cluster.
+    in_cluster: Vec<HelloResponse>,
 }
 
 /// The next step of an initial member that belongs to no cluster.
@@ -76,7 +76,7 @@ impl RollCall {
                 "it belongs to cluster {}: unless that is the new one, stop it, and recover or empty its data directory",
                 hello.cluster_id
             ),
-            Ok(_) => return self.in_cluster.push(id),
+            Ok(hello) => return self.in_cluster.push(hello),
         };
         self.missing.push(format!("node {id} at {address} ({problem})"));
     }
@@ -84,10 +84,12 @@ impl RollCall {
     /// Returns the next step. Every initial member chooses the same founder, so only one cluster is bootstrapped.
     ///
     /// # Errors
-    /// A standing request cannot be met, because the members were prepared for different clusters.
+    /// The members run a cluster that is too old for this build. Or a standing request cannot be met, because they were
+    /// prepared for different clusters.
     pub(super) fn next_step(&self) -> anyhow::Result<Step> {
         if !self.in_cluster.is_empty() {
-            return Ok(Step::WaitToBeAdded(self.in_cluster.clone()));
+            old_cluster::judge(&self.in_cluster)?;
+            return Ok(Step::WaitToBeAdded(self.in_cluster.iter().map(|hello| hello.node_id).collect()));
         }
         if !self.missing.is_empty() {
             return Ok(Step::WaitForMembers(self.missing.join("; ")));
@@ -134,9 +136,7 @@ impl RollCall {
         let own = ids(&self.empty[&self.own_id]);
         let (id, hello) = self.empty.iter().find(|(_, hello)| ids(hello) != own)?;
         if hello.initial_members.is_empty() {
-            return Some(format!(
-                "node {id} has no [[members]], or runs a release before 0.1.6: correct that, and restart it"
-            ));
+            return Some(format!("node {id} has no [[members]]: correct that, and restart it"));
         }
         Some(format!(
             "node {} lists the nodes {own:?} in [[members]], but node {id} lists {:?}: give all of them the same list, \
@@ -242,8 +242,9 @@ mod tests {
         assert_eq!(step(empty(1), empty(2), true).unwrap(), Step::Bootstrap);
         assert_eq!(step(empty(1), requested(2), false).unwrap(), Step::Bootstrap);
         assert_eq!(step(requested(2), requested(1), false).unwrap(), Step::WaitForFounder);
-        let member = HelloResponse { cluster_id: "old".into(), ..empty(2) };
-        assert_eq!(step(requested(1), member, true).unwrap(), Step::WaitToBeAdded(vec![2]));
+        let member = |needed_version| HelloResponse { cluster_id: "old".into(), needed_version, ..empty(2) };
+        assert_eq!(step(requested(1), member(11), true).unwrap(), Step::WaitToBeAdded(vec![2]));
+        assert!(step(requested(1), member(10), true).unwrap_err().is::<old_cluster::OldCluster>());
     }
 
     #[test]

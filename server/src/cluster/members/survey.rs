@@ -6,14 +6,14 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
-use tenure_proto::peer::v1::{FileReport, HelloResponse};
+use tenure_proto::peer::v1::FileReport;
 
 use crate::{
     cluster::{
         consensus::Consensus,
         peer::{Node, Peers},
     },
-    storage::wire::format::{COMMON_VERSION, FIRST_VERSION},
+    storage::wire::format::OLDEST_SERVED,
 };
 
 /// The time that a member has to answer, where replicas are near each other.
@@ -40,23 +40,17 @@ pub(crate) struct Answer {
     pub(crate) files: FileReport,
 }
 
-/// Returns the newest cluster version that a replica supports. The first release does not say it.
-pub(super) fn supported_by(hello: &HelloResponse) -> u32 {
-    hello.supported_version.max(FIRST_VERSION)
-}
-
 async fn ask(peers: &Peers, id: u64, node: &Node) -> Result<Answer, &'static str> {
     let answer = tokio::time::timeout(peers.patience(ANSWER_TIMEOUT), peers.measure(id, node)).await;
     let (hello, round_trip) = answer.ok().and_then(Result::ok).ok_or("does not respond")?;
     if hello.replica_id != node.replica_id {
         return Err("is running with a different data directory from the one that the cluster knows");
     }
-    let (supported, needed) = (supported_by(&hello), hello.needed_version.max(FIRST_VERSION));
     Ok(Answer {
         round_trip,
         version: hello.version,
-        supported,
-        needed,
+        supported: hello.supported_version,
+        needed: hello.needed_version,
         would_bootstrap: hello.would_bootstrap,
         checks_files: hello.checks_files,
         files: FileReport::default(),
@@ -87,16 +81,9 @@ impl Survey {
         self.0.values().map(|answer| answer.as_ref().ok().map(|answer| answer.supported)).min().flatten()
     }
 
-    /// Returns the cluster version that a new member must support. Unless a member of the first release holds the
-    /// cluster back, the raft leader may raise its version at any moment.
+    /// Returns the cluster version that a new member must support.
     pub(super) fn needed_version(&self) -> u32 {
-        let floor = if self.has_first_release() { FIRST_VERSION } else { COMMON_VERSION };
-        self.0.values().flatten().map(|answer| answer.needed).fold(floor, u32::max)
-    }
-
-    /// Tells whether a member has answered that runs the first release.
-    pub(crate) fn has_first_release(&self) -> bool {
-        self.0.values().flatten().any(|answer| answer.supported == FIRST_VERSION)
+        self.0.values().flatten().map(|answer| answer.needed).fold(OLDEST_SERVED, u32::max)
     }
 
     /// Names a member that is not known to support a cluster version, and says what to do. `None`: all support it.

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use tenure_proto::peer::v1::SetRoleRequest;
 use tokio::time::{sleep, timeout};
-use tonic::Code;
 
 use super::{Members, MembershipError, POLL_INTERVAL};
 use crate::cluster::peer::{Node, PeerError};
@@ -44,8 +43,6 @@ impl Members {
         let answer = peer.set_role(SetRoleRequest { becomes_voter });
         let why = match timeout(self.peers.patience(SET_ROLE_TIMEOUT), answer).await {
             Ok(Ok(_)) => return Ok(()),
-            // A replica of an earlier release becomes a voter only while the call lasts.
-            Ok(Err(status)) if status.code() == Code::Unimplemented => return Ok(()),
             Ok(Err(status)) => PeerError::from(status).to_string(),
             Err(_) => "no response in time".to_owned(),
         };

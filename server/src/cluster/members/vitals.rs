@@ -14,7 +14,6 @@ use std::{
 use futures::future::{join, join_all};
 use tenure_proto::peer::v1::{PortUse, TableHash, Vitals, VitalsRequest};
 use tokio::time::timeout;
-use tonic::Code;
 
 use super::{
     Members,
@@ -61,7 +60,7 @@ struct Heard {
     questions: u64,
     /// The number of the newest question that has got an answer.
     answered: u64,
-    /// The last answer. `None`: there was none yet, or the member is of a release without vitals.
+    /// The last answer. `None`: there was none yet.
     vitals: Option<Vitals>,
     answered_at: Option<Readings>,
     /// The index that was due when the member was asked for that answer.
@@ -73,9 +72,9 @@ struct Heard {
 }
 
 impl Heard {
-    fn note(&mut self, question: u64, vitals: Option<Vitals>, due_index: u64, now: Readings) {
+    fn note(&mut self, question: u64, vitals: Vitals, due_index: u64, now: Readings) {
         self.answered = self.answered.max(question);
-        self.vitals = vitals;
+        self.vitals = Some(vitals);
         self.answered_at = Some(now);
         self.due_index = due_index;
         self.is_silent = false;
@@ -295,10 +294,7 @@ impl Members {
             timeout(patience, peer.get_vitals(VitalsRequest { caller: self.consensus.node_id(), examine })).await;
         if let Some(heard) = self.vitals.lock().others.get_mut(&id).filter(|it| it.replica_id == node.replica_id) {
             match answer {
-                Ok(Ok(vitals)) => heard.note(question, Some(vitals.into_inner()), due_index, self.clock.readings()),
-                Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                    heard.note(question, None, due_index, self.clock.readings());
-                }
+                Ok(Ok(vitals)) => heard.note(question, vitals.into_inner(), due_index, self.clock.readings()),
                 // A later question was answered in the meantime.
                 _ if heard.answered > question => {}
                 _ => (heard.is_silent, heard.connection) = (true, None),

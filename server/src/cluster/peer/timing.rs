@@ -30,8 +30,6 @@ pub(crate) struct Measured {
     pub(crate) shortest: Option<Duration>,
     /// The round trip of its last answer, or zero.
     pub(crate) latest: Duration,
-    /// True if it is of a release that becomes ready only at a moment at which no entry is under way.
-    pub(crate) needs_pauses: bool,
 }
 
 /// The round trips from this replica to the members that answer it.
@@ -41,8 +39,6 @@ pub(crate) struct Distance {
     pub(crate) majority: Duration,
     /// The time in which all voters answer.
     pub(crate) farthest: Duration,
-    /// True if any member needs pauses.
-    pub(crate) needs_pauses: bool,
 }
 
 /// The waits of one replica.
@@ -67,7 +63,6 @@ impl Timing {
         let distance = Distance {
             majority: round_trips.get(voters().count() / 2).copied().unwrap_or_default(),
             farthest: round_trips.last().copied().unwrap_or_default(),
-            needs_pauses: members.values().any(|member| member.needs_pauses),
         };
         Self { configured, members, distance }
     }
@@ -186,7 +181,7 @@ mod tests {
     }
 
     fn voter(shortest: Option<u64>, latest: u64) -> Measured {
-        Measured { is_voter: true, shortest: shortest.map(ms), latest: ms(latest), needs_pauses: false }
+        Measured { is_voter: true, shortest: shortest.map(ms), latest: ms(latest) }
     }
 
     fn timing(configured: RaftTiming, others: &[Measured]) -> Timing {

@@ -18,8 +18,8 @@ use toml::Spanned;
 
 pub(crate) use super::source::Source;
 use super::{
-    Additions, Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, ExpiredHolder, LogFormat,
-    ServiceLimits, Settings,
+    Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, ExpiredHolder, LogFormat, ServiceLimits,
+    Settings,
     console::ConsoleSection,
     operations::{self, AutopilotSection, BackupSection, TracingSection},
     security::{Security, SecuritySection, check_exposure, is_loopback},
@@ -203,7 +203,7 @@ impl Settings {
             message: format!("cannot read the configuration: {error}"),
         })?;
         let mut settings = Self::parse(&text, file)?;
-        settings.additions.file =
+        settings.config.file =
             Some(super::ConfigFile { path: file.to_owned(), data_dir: settings.config.data_dir.clone() });
         Ok(settings)
     }
@@ -225,7 +225,12 @@ fn check(source: &Source<'_>, mut document: Document) -> Result<Settings, Config
     if document.data_dir.get_ref().as_os_str().is_empty() {
         return Err(source.error_at(&document.data_dir, "data_dir", "must not be empty"));
     }
-    let scale = scale(source, &document)?;
+    let learner = document.learner.as_ref().filter(|learner| *learner.get_ref());
+    if let Some(learner) = learner.filter(|_| document.bootstrap) {
+        let message = "initial members must be voters: remove bootstrap = true, and add this replica with add-member \
+             --learner-only";
+        return Err(source.error_at(learner, "learner", message));
+    }
     let mut listen = document.listen.unwrap_or_default();
     let failover = listen.failover.take().filter(|address| !is_off(address.get_ref()));
     let may_lack_kube = listen.kube.is_none() && failover.is_none();
@@ -295,37 +300,18 @@ fn check(source: &Source<'_>, mut document: Document) -> Result<Settings, Config
             expired_holder: expired_holder(source, document.kube.expired_holder.as_ref())?,
             security,
             operations: operations::check(source, document.backup, document.autopilot, document.tracing, console)?,
+            front_proxy: front_proxy.map(Arc::new),
+            stays_learner: learner.is_some(),
+            batch_renewals: document.batch_renewals.unwrap_or(true),
+            standby_connections: document.standby_connections.unwrap_or(true),
+            file: None,
         },
         listen,
         may_lack_kube,
         log: document.log,
         log_level: document.log_level.map(|level| operations::log_level(source, level)).transpose()?,
-        additions: Additions { failover, front_proxy: front_proxy.map(Arc::new), ..scale },
+        failover,
         document: source.read()?,
-    })
-}
-
-/// Checks the settings for very many clients.
-fn scale(source: &Source<'_>, document: &Document) -> Result<Additions, ConfigError> {
-    let learner = document.learner.as_ref().filter(|learner| *learner.get_ref());
-    if let Some(learner) = learner.filter(|_| document.bootstrap) {
-        let message = "initial members must be voters: remove bootstrap = true, and add this replica with add-member \
-             --learner-only";
-        return Err(source.error_at(learner, "learner", message));
-    }
-    let connections = document.limits.connections.as_ref();
-    if let Some(most) = connections {
-        source.within("limits.connections", most, 16..=super::MAX_CONNECTIONS)?;
-    }
-    let connections = connections.map(|most| *most.get_ref());
-    let immediate_renewals = document.batch_renewals == Some(false);
-    let rejects_standbys = document.standby_connections == Some(false);
-    Ok(Additions {
-        stays_learner: learner.is_some(),
-        immediate_renewals,
-        rejects_standbys,
-        connections,
-        ..Additions::default()
     })
 }
 
@@ -491,6 +477,9 @@ fn limits(source: &Source<'_>, section: &LimitsSection) -> Result<ServiceLimits,
         default.waiters_per_lease.into(),
         1..=ServiceLimits::MAX_WAITERS_PER_LEASE,
     )?;
+    if let Some(most) = &section.connections {
+        source.within("limits.connections", most, 16..=super::MAX_CONNECTIONS)?;
+    }
     if let Some(most) = &section.connections_per_source {
         source.within("limits.connections_per_source", most, 1..=1_000_000)?;
     }
@@ -505,6 +494,7 @@ fn limits(source: &Source<'_>, section: &LimitsSection) -> Result<ServiceLimits,
             1..=ServiceLimits::MAX_LEASES_PER_NAMESPACE,
         )?,
         waiters_per_lease: u32::try_from(waiters).expect("at most ten thousand"),
+        connections: section.connections.as_ref().map(|most| *most.get_ref()),
         connections_per_source: section
             .connections_per_source
             .as_ref()

@@ -220,9 +220,9 @@ fn console_only_reads_by_default_and_is_off_on_an_unprotected_port() {
 fn failover_port_and_front_proxy_are_checked() {
     let with = |listen: &str, rest: &str| parse(&(GOOD.replacen("[listen]", &format!("[listen]\n{listen}"), 1) + rest));
     let secure = "[security]\ncluster = 'c'\ncert = 'a'\nkey = 'b'\nca = 'c'\n[security.front_proxy]\nca = 'f'\n";
-    let additions = with("failover = '0.0.0.0:7404'", secure).expect("it is valid").additions;
-    let proxy = additions.front_proxy.expect("there is one");
-    assert_eq!(additions.failover.as_deref(), Some("0.0.0.0:7404"));
+    let settings = with("failover = '0.0.0.0:7404'", secure).expect("it is valid");
+    let proxy = settings.config.front_proxy.expect("there is one");
+    assert_eq!(settings.failover.as_deref(), Some("0.0.0.0:7404"));
     assert_eq!((&*proxy.names, &*proxy.prefix), (&["front-proxy-client".to_owned()][..], "kubernetes:"));
     for (listen, rest, key) in [
         ("failover = '0.0.0.0:7404'", "", "listen.failover"),

@@ -136,7 +136,6 @@ pub trait Connector: Send + Sync + fmt::Debug + 'static {
 
     /// Opens a connection that only shows whether the host accepts one. It waits for no name server, tries all known
     /// addresses at once, and fails with `NotFound` if there is none.
-    #[doc(hidden)]
     fn probe(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>> {
         self.connect(addr)
     }
@@ -154,7 +153,6 @@ pub trait Connector: Send + Sync + fmt::Debug + 'static {
 
     /// Returns a lower limit for the log entries in one request, so that a simulation can interrupt replication
     /// between any two entries.
-    #[doc(hidden)]
     fn max_entries_per_append(&self) -> Option<u64> {
         None
     }

@@ -83,20 +83,12 @@ impl Directory {
 }
 
 impl Survivors {
-    /// Reads data directories that no replica is using, and tries to connect to the other voters. Changes nothing.
+    /// Reads data directories that no replica is using, and tries to connect to the other voters. `configured` has the
+    /// node ids and peer addresses of `[[members]]`. Changes nothing.
     ///
     /// # Errors
     /// A directory is in use or damaged, or they are not those of different members of one cluster.
-    pub fn read(data_dirs: &[PathBuf]) -> anyhow::Result<Self> {
-        Self::read_with_members(data_dirs, &[])
-    }
-
-    /// Does the same as [`Self::read`], and also knows the node ids and peer addresses of `[[members]]`.
-    ///
-    /// # Errors
-    /// The same as those of [`Self::read`].
-    #[doc(hidden)]
-    pub fn read_with_members(data_dirs: &[PathBuf], configured: &[(u64, String)]) -> anyhow::Result<Self> {
+    pub fn read(data_dirs: &[PathBuf], configured: &[(u64, String)]) -> anyhow::Result<Self> {
         let mut this = Self::open(Host::system(), data_dirs, configured)?;
         let names = &Names::default();
         for directory in &this.directories {
@@ -113,7 +105,6 @@ impl Survivors {
     ///
     /// # Errors
     /// The same as those of [`Self::read`].
-    #[doc(hidden)]
     pub fn open(host: Host, data_dirs: &[PathBuf], configured: &[(u64, String)]) -> anyhow::Result<Self> {
         let read =
             |path: &PathBuf| Directory::read(&host, path).with_context(|| format!("cannot recover {}", path.display()));
@@ -131,7 +122,6 @@ impl Survivors {
     }
 
     /// Returns every known peer address of the voters whose directories were not read.
-    #[doc(hidden)]
     #[must_use]
     pub fn other_voters(&self) -> BTreeSet<(u64, String)> {
         let given = self.given();
@@ -144,7 +134,6 @@ impl Survivors {
     }
 
     /// Records whether a voter has accepted a connection. An error means that its address could not be looked up.
-    #[doc(hidden)]
     pub fn record_response(&mut self, id: u64, response: io::Result<bool>) {
         match response {
             Ok(true) if !self.answering.contains(&id) => self.answering.push(id),
@@ -154,7 +143,6 @@ impl Survivors {
     }
 
     /// Returns the reason for which tokens could fall, if there is one.
-    #[doc(hidden)]
     #[must_use]
     pub fn token_warning(&self) -> Option<String> {
         let newest = &self.directories[0];

@@ -4,7 +4,6 @@
 mod hashes;
 
 use std::{
-    collections::BTreeMap,
     io::{self, Read},
     sync::Arc,
 };
@@ -24,7 +23,7 @@ use crate::{
     replica::endings::{AppliedEntry, Endings, Tracker},
     storage::wire::{
         entry::decode_with_remarks,
-        format::{COMMON_VERSION, FIRST_REMEMBERED_VERSION, FIRST_VERSION},
+        format::{FIRST_REMEMBERED_VERSION, FIRST_VERSION, OLDEST_SERVED},
         remarks::Remark,
     },
 };
@@ -40,8 +39,6 @@ pub(crate) struct AppliedState {
     pub(crate) applies: Durations,
     /// The deadline of the first hold that the last such entry has expired.
     first_expired: Mutex<Option<LeaseTime>>,
-    /// The index of the last entry of each format after [`COMMON_VERSION`] that the table does not remember.
-    newer_formats: Mutex<BTreeMap<u32, u64>>,
     next_hash: hashes::NextHash,
     /// Never lock the table while you hold this lock.
     pub(crate) endings: Mutex<Tracker>,
@@ -81,7 +78,6 @@ pub trait ApplyObserver: Send + Sync {
     /// Learns that a snapshot of this index has replaced the whole table, or was the start of it.
     fn replaced(&self, index: u64, table: &LeaseTable);
     /// Sets bounds of a table before anything is applied to it, so that a short run reaches them.
-    #[doc(hidden)]
     fn prepare(&self, _table: &mut LeaseTable) {}
 }
 
@@ -103,7 +99,6 @@ impl AppliedState {
             observer,
             applies: Durations::default(),
             first_expired: Mutex::default(),
-            newer_formats: Mutex::default(),
             next_hash: hashes::NextHash::default(),
             endings: Mutex::default(),
         })
@@ -178,32 +173,31 @@ impl AppliedState {
         *self.first_expired.lock()
     }
 
-    /// Returns the format that a program must read to load a snapshot, and to apply the entries after it again.
-    pub(crate) fn version_needed_after(&self, snapshot_index: u64) -> u32 {
-        let formats = self.newer_formats.lock();
-        let of_entries = formats.iter().rfind(|(_, index)| **index > snapshot_index).map(|(format, _)| *format);
-        of_entries.unwrap_or(FIRST_VERSION).max(self.version_in_use())
+    /// Returns the cluster version, as far as the applied entries tell. It is 0 for an empty table, and before 6.
+    pub(crate) fn version(&self) -> u32 {
+        self.table.read().version()
     }
 
-    /// Returns the newest format that all members read, as far as the applied entries tell.
-    pub(crate) fn version_in_use(&self) -> u32 {
-        let table = self.table.read();
-        if table.follows_first_rules() || !table.is_bootstrapped() {
-            FIRST_VERSION
-        } else {
-            table.version().max(COMMON_VERSION)
-        }
+    /// Tells whether this build serves that version. Below it, this replica only replays the log.
+    pub(crate) fn is_served(&self) -> bool {
+        self.version() >= OLDEST_SERVED
     }
 
-    /// Returns the version in use, or `None` before the founding, from which there is no way back to lose.
+    /// Waits until [`Self::is_served`].
+    pub(crate) async fn until_served(&self) {
+        let mut progress = self.watch_progress();
+        while !self.is_served() && progress.changed().await.is_ok() {}
+    }
+
+    /// Returns the cluster version, or `None` before the bootstrap, from which there is no way back to lose.
     pub(crate) fn founded_version(&self) -> Option<u32> {
-        let is_founded = self.table.read().is_bootstrapped();
-        is_founded.then(|| self.version_in_use())
+        let table = self.table.read();
+        table.is_bootstrapped().then(|| table.version())
     }
 
     /// Logs if the entry or the snapshot at this index has ended the way back to earlier programs.
     fn report_version(&self, before: Option<u32>, index: u64) {
-        let version = self.version_in_use();
+        let version = self.version();
         if let Some(before) = before.filter(|before| *before < version) {
             tracing::warn!(
                 before,
@@ -237,8 +231,6 @@ impl Replicated for AppliedState {
         }
         if version >= FIRST_REMEMBERED_VERSION {
             self.table.write().use_version(version);
-        } else if version > COMMON_VERSION {
-            self.newer_formats.lock().insert(version, index);
         }
         self.report_version(before, index);
         let effects = self.apply_with_remarks(index, committed_by, Some(entry), remarks);

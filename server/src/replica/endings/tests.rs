@@ -7,7 +7,6 @@ use v1::{ending::Cause, holder_report::Cause as Reported};
 use super::*;
 use crate::storage::wire::{
     entry::{decode_with_remarks, encode_entry},
-    format::VERSION,
     public::{duration_ms, timestamp_ms},
 };
 
@@ -60,7 +59,7 @@ impl Fixture {
         self.index += 1;
         let commands = Vec::from_iter(commands);
         let wall = UnixMillis(self.wall_ms);
-        let bytes = encode_entry(VERSION, self.leader, LeaseTime(self.stamp_ms), wall, commands.iter(), 0);
+        let bytes = encode_entry(self.leader, LeaseTime(self.stamp_ms), wall, commands.iter(), 0);
         let mut remarks = Vec::new();
         let (entry, version) = decode_with_remarks(&bytes, &mut remarks).unwrap();
         self.table.use_version(version);

@@ -20,8 +20,6 @@ pub(crate) struct Question<'a> {
     pub(crate) usage: LeaseUse,
     pub(crate) at: Option<UnixMillis>,
     pub(crate) now: UnixMillis,
-    /// False while the cluster version is too old for holders' reports.
-    pub(crate) stores_reports: bool,
 }
 
 /// Explains a period whose ending is [complete](super::complete). If none has ended, pass the current one, if any.
@@ -191,7 +189,7 @@ impl Case<'_> {
         }
         let silence = if self.could_report() { "never reported back" } else { "no report from it is recorded" };
         let known = format!("{} stopped renewing{after} and {silence}, so {}", self.who(), self.how_it_ended());
-        let advice = self.or_enable_reports("check whether its process is still running, and read its host's log");
+        let advice = self.unless_incomplete("check whether its process is still running, and read its host's log");
         Finding::new(known, advice).inferring(self.cannot_tell("it crashed, froze or lost its network"))
     }
 
@@ -225,7 +223,7 @@ impl Case<'_> {
         if self.ending.report.is_some() {
             return Finding::new(format!("{takeover}, and {who} reported afterwards that it had stopped"), &advice);
         }
-        Finding::new(format!("{takeover}, and {who} has sent no report"), self.or_enable_reports(&advice))
+        Finding::new(format!("{takeover}, and {who} has sent no report"), self.unless_incomplete(&advice))
             .inferring("Tenure cannot tell whether that was a restart, a reconnection or a second process")
     }
 
@@ -247,7 +245,7 @@ impl Case<'_> {
         let failure = self.hold.result.as_ref().filter(|result| result.failed);
         let result = failure.map(|result| format!(" with a failed result{}", words::aside(&result.message)));
         let known = format!("{release}{}, and no report says why", result.unwrap_or_default());
-        let advice = self.or_enable_reports("read the holder's log, and upgrade it if its SDK is older than 0.1.6");
+        let advice = self.unless_incomplete("read the holder's log");
         // Elections and heartbeats renew several times per lease. A lock may do so only when it needs more time.
         if self.question.usage == LeaseUse::Other || !period(self.hold, self.ending).is_overdue() {
             return Finding::new(known, advice).inferring(self.cannot_tell("that was planned"));
@@ -336,14 +334,12 @@ impl Case<'_> {
 
     /// Tells whether a report would be in the history, had the holder sent one.
     const fn could_report(&self) -> bool {
-        self.question.stores_reports && !self.ending.incomplete
+        !self.ending.incomplete
     }
 
-    /// Returns the advice, unless something else keeps the cluster from knowing more.
-    fn or_enable_reports<'a>(&self, advice: &'a str) -> &'a str {
-        if !self.question.stores_reports {
-            "to record why holders stop, finish the upgrade with `tenure cluster upgrade --finish`"
-        } else if self.ending.incomplete {
+    /// Returns the advice, unless this replica lacks the details that it rests on.
+    fn unless_incomplete<'a>(&self, advice: &'a str) -> &'a str {
+        if self.ending.incomplete {
             "this replica lacks details about that time, so read the holder's log"
         } else {
             advice

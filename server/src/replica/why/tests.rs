@@ -42,7 +42,7 @@ fn asked(mut hold: v1::Hold, change: impl FnOnce(&mut Question<'_>)) -> v1::Expl
     let next = Next::Holder { name: "b".into(), acquired: UnixMillis(end_ms(&hold)) };
     complete(&mut hold, &next, NOW);
     let key = LeaseKey::trusted("shop", "db");
-    let mut question = Question { key: &key, usage: LeaseUse::Election, at: None, now: NOW, stores_reports: true };
+    let mut question = Question { key: &key, usage: LeaseUse::Election, at: None, now: NOW };
     change(&mut question);
     explain(question, Some(hold))
 }
@@ -85,13 +85,9 @@ fn a_release_without_a_report_gets_no_cause() {
 
 #[test]
 fn a_missing_report_is_not_held_against_a_holder_that_could_not_store_one() {
-    let unfinished = asked(term(EndReason::Expired, 15, |_| ()), |question| question.stores_reports = false);
-    assert!(unfinished.sentences[2].contains("tenure cluster upgrade --finish"));
     let of_0_1_5 = asked(v1::Hold { ending: None, ..term(EndReason::Expired, 15, |_| ()) }, |_| ());
     assert!(of_0_1_5.hold.as_ref().unwrap().ending.as_ref().unwrap().incomplete);
-    for explanation in [unfinished, of_0_1_5] {
-        assert!(explanation.known.contains("no report from it is recorded"), "{}", explanation.known);
-    }
+    assert!(of_0_1_5.known.contains("no report from it is recorded"), "{}", of_0_1_5.known);
 }
 
 #[test]

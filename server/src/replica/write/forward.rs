@@ -5,16 +5,10 @@
 //! command on a second stream. When a stream breaks, the outcomes of its commands are unknown, and the `Router` decides
 //! what to do.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt, stream::BoxStream};
-use tenure_proto::peer::v1::{
-    self as peer, ForwardRequest, ForwardResponse, Job as WireJob, JobResult, job_result, outcome, refusal,
-};
+use tenure_proto::peer::v1::{self as peer, ForwardRequest, ForwardResponse, Job as WireJob, JobResult, job_result};
 use tokio::{
     runtime::Handle,
     sync::{mpsc, watch},
@@ -241,12 +235,6 @@ impl Unanswered {
 
 fn result_from_wire(result: Option<job_result::Result>) -> SubmitResult {
     match result {
-        Some(job_result::Result::Outcome(peer::Outcome {
-            kind: Some(outcome::Kind::Refused(peer::Refusal { reason: Some(refusal::Reason::BrokenRules(broken)), .. })),
-        })) => {
-            let sorted = BTreeMap::from_iter(broken.descriptions).into_iter();
-            Err(SubmitFailure::Invalid(sorted.map(|(field, description)| Violation { field, description }).collect()))
-        }
         Some(job_result::Result::Outcome(outcome)) => Ok(outcome),
         Some(job_result::Result::Error(error)) => Err(match job_result::Error::try_from(error) {
             Ok(job_result::Error::NotLeader) => SubmitFailure::NotLeader,
@@ -276,14 +264,6 @@ fn result_to_wire(id: u64, result: SubmitResult) -> JobResult {
         }
     };
     JobResult { id, result: Some(result) }
-}
-
-/// Returns broken rules as a refusal. A replica of the first release passes that on to its client, though without the
-/// reason. It would take violations for an unknown outcome, and send the command again and again.
-fn as_refusal(violations: Vec<Violation>) -> peer::Outcome {
-    let descriptions = violations.into_iter().map(|Violation { field, description }| (field, description)).collect();
-    let reason = Some(refusal::Reason::BrokenRules(refusal::BrokenRules { descriptions }));
-    peer::Outcome { kind: Some(outcome::Kind::Refused(peer::Refusal { reason, ..peer::Refusal::default() })) }
 }
 
 /// Handles `PeerService.Forward` on the raft leader. It answers in any order, and batches the results that are ready.
@@ -345,9 +325,6 @@ impl<S: Stream<Item = Result<ForwardRequest, Status>> + Send + Unpin> ForwardRes
             // A command that no client may send, or that no replica can apply, must never reach the log.
             match rules::check(&command, self.proposer.limits()) {
                 Ok(()) => self.proposer.enqueue(Arc::new(command), SourceKey(job.source), reply),
-                Err(violations) if self.proposer.applied().table.read().follows_first_rules() => {
-                    reply.send(Ok(as_refusal(violations)));
-                }
                 Err(violations) => reply.send(Err(SubmitFailure::Invalid(violations))),
             }
         }

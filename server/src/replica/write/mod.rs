@@ -181,11 +181,6 @@ impl Router {
         Self { is_routine, ..self }
     }
 
-    /// Tells whether this replica has applied an entry of this cluster version, so that all later ones follow its rules.
-    pub(crate) fn uses_version(&self, version: u32) -> bool {
-        self.shared.versions.is_open(version)
-    }
-
     /// Carries commands to other raft leaders until `stopping` is cancelled. Must be spawned once.
     pub(crate) async fn run(&self, stopping: CancellationToken) {
         let Shared { consensus, forwarder, versions, stopped, .. } = &*self.shared;

@@ -11,10 +11,9 @@ use std::{iter, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt, stream::FuturesUnordered};
-use parking_lot::Mutex;
 use tenure_lease::{LeaseKey, LeaseTable, LeaseTime, RaftLeaderId, Refusal, UnixMillis, engine::Outcome};
 use tenure_proto::peer::v1::{Bootstrap, Command, command::Kind};
-use tokio::{runtime::Handle, sync::Notify, time::sleep};
+use tokio::{runtime::Handle, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -36,12 +35,7 @@ use crate::{
     config::ServiceLimits,
     ports::admission::SourceKey,
     replica::applied::AppliedState,
-    storage::wire::{
-        entry::encode_entry,
-        format::{FIRST_VERSION, WITH_PUT_HOLD},
-        nature::Class,
-        outcome::outcome_to_wire,
-    },
+    storage::wire::{entry::encode_entry, nature::Class, outcome::outcome_to_wire},
 };
 
 /// The time for which a replica that shuts down waits for the entries under way.
@@ -61,10 +55,6 @@ struct Shared {
     clients: Option<Handle>,
     metrics: EntryMetrics,
     tracer: Tracer,
-    /// The leader id under which this replica has found that no member needs [`FIRST_VERSION`] any more.
-    upgraded_under: Mutex<Option<RaftLeaderId>>,
-    /// Asks for an entry, so that a cluster without commands and timers leaves that format too.
-    upgraded: Notify,
 }
 
 impl Proposer {
@@ -86,8 +76,6 @@ impl Proposer {
             clients,
             metrics: EntryMetrics::default(),
             tracer,
-            upgraded_under: Mutex::default(),
-            upgraded: Notify::new(),
         }))
     }
 
@@ -97,12 +85,6 @@ impl Proposer {
 
     pub(super) fn applied(&self) -> &AppliedState {
         &self.0.applied
-    }
-
-    /// Lets the entries under this leader id have a later format than [`FIRST_VERSION`], and proposes one.
-    pub(super) fn leave_first_format(&self, id: RaftLeaderId) {
-        *self.0.upgraded_under.lock() = Some(id);
-        self.0.upgraded.notify_one();
     }
 
     pub(crate) fn tracer(&self) -> &Tracer {
@@ -144,7 +126,7 @@ impl Proposer {
         queue.open();
         queue.push(Arc::clone(&command), SourceKey::default(), reply);
         let stamp = self.0.applied.progress().clock;
-        let entry = encode_entry(WITH_PUT_HOLD, previous, stamp, UnixMillis(0), iter::once(&*command), 0);
+        let entry = encode_entry(previous, stamp, UnixMillis(0), iter::once(&*command), 0);
         self.0.propose(Proposal { leader_term: u64::MAX, id, stamp, entry, jobs: queue.drain(1, 1) }).await.await;
     }
 
@@ -205,7 +187,6 @@ impl Proposer {
                     () = shared.queue.wait(), if wake_on == WakeOn::Ready => {}
                     () = shared.queue.wait_priority(), if wake_on == WakeOn::PriorityReady => {}
                     () = shared.queue.wait_for_another(), if wake_on == WakeOn::Arrival => {}
-                    () = shared.upgraded.notified(), if wake_on == WakeOn::Ready && shared.follows_first_rules() => {}
                     () = sleep(timeout.unwrap_or_default()), if timeout.is_some() => term.policy.on_timeout(),
                 }
             }
@@ -250,16 +231,12 @@ enum Next {
 /// This replica as the policy sees it.
 struct LeaderView<'a> {
     shared: &'a Shared,
-    id: RaftLeaderId,
     lease_clock: &'a LeaseClock,
 }
 
 impl Observations for LeaderView<'_> {
-    fn pipelined_round_trip(&self) -> Option<Duration> {
-        let distance = self.shared.consensus.distance();
-        // The first format depends on the applied table, so each of its entries waits for the one before.
-        let one_by_one = distance.needs_pauses || self.shared.follows_first_rules();
-        if one_by_one { None } else { Some(distance.majority) }
+    fn round_trip(&self) -> Duration {
+        self.shared.consensus.distance().majority
     }
 
     fn is_bootstrapped(&self) -> bool {
@@ -267,7 +244,7 @@ impl Observations for LeaderView<'_> {
     }
 
     fn is_upgrade_due(&self) -> bool {
-        self.shared.follows_first_rules() && self.shared.min_version(self.id) != FIRST_VERSION
+        !self.shared.applied.is_served()
     }
 
     fn queued(&self) -> usize {
@@ -324,7 +301,7 @@ impl Shared {
 
     /// Follows the policy up to the next entry or wait.
     fn next(&self, term: &mut LeaderTerm) -> Next {
-        let view = LeaderView { shared: self, id: term.id, lease_clock: &term.lease_clock };
+        let view = LeaderView { shared: self, lease_clock: &term.lease_clock };
         let drain = |max_ordinary| self.queue.drain_limited(MAX_ENTRY_COMMANDS, MAX_ENTRY_BYTES, max_ordinary);
         let jobs = loop {
             match term.policy.next(&view, self.clock.readings()) {
@@ -372,20 +349,7 @@ impl Shared {
     ) -> (LeaseTime, Bytes) {
         let stamp = term.lease_clock.stamp(self.clock.readings(), self.applied.progress().clock);
         let wall = UnixMillis(self.clock.wall_unix_ms());
-        (stamp, encode_entry(self.min_version(term.id), term.id, stamp, wall, commands, size))
-    }
-
-    fn follows_first_rules(&self) -> bool {
-        self.applied.table.read().follows_first_rules()
-    }
-
-    /// Returns the oldest format that the next entry may have.
-    fn min_version(&self, id: RaftLeaderId) -> u32 {
-        if self.follows_first_rules() && *self.upgraded_under.lock() != Some(id) {
-            FIRST_VERSION
-        } else {
-            WITH_PUT_HOLD
-        }
+        (stamp, encode_entry(term.id, stamp, wall, commands, size))
     }
 
     /// Proposes an entry. The returned future replies to the senders of its commands.

@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use tenure_proto::peer::v1::FileReport;
 use tokio::sync::Mutex;
 
-use super::{Extras, Replica, ports::Certificates};
+use super::{Replica, ports::Certificates};
 use crate::{
     api::{access::Access, peer_port::CheckFiles},
     base::clock::Clock,
@@ -26,7 +26,6 @@ const MAX_MESSAGE_CHARS: usize = 1_000;
 
 struct FileCheck {
     config: Config,
-    extras: Extras,
     access: Option<Access>,
     rejected: RejectedFiles,
     leadership: LeadershipWatch,
@@ -39,12 +38,11 @@ struct FileCheck {
 impl Replica {
     /// Returns the check, or `None` if this replica reads no files.
     pub(super) fn file_check(&self) -> Option<CheckFiles> {
-        if self.extras.config_file.is_none() && self.access.is_none() && self.certificates.all().next().is_none() {
+        if self.config.file.is_none() && self.access.is_none() && self.certificates.all().next().is_none() {
             return None;
         }
         let check = Arc::new(FileCheck {
             config: self.config.clone(),
-            extras: self.extras.clone(),
             access: self.access.clone(),
             rejected: self.reloader.rejected.clone(),
             leadership: self.consensus.leadership(),
@@ -84,19 +82,14 @@ impl FileCheck {
     }
 
     async fn rehearse(&self) -> anyhow::Result<()> {
-        let file = self.extras.config_file.clone();
+        let file = self.config.file.clone();
         let data_dir = self.config.data_dir.clone();
         let reading = run_blocking(&*self.disk, move || file.map_or(Ok(None), |file| next_settings(&file, &data_dir)));
-        let settings = reading.await??;
-        let (config, front_proxy) = match settings {
-            Some(settings) => (settings.config, settings.additions.front_proxy),
-            None => (self.config.clone(), self.extras.front_proxy.clone()),
-        };
+        let config = reading.await??.map_or_else(|| self.config.clone(), |settings| settings.config);
         let node_id = self.config.node_id;
         anyhow::ensure!(config.node_id == node_id, "its configuration now has node_id = {}", config.node_id);
-        let extras = Extras { front_proxy, ..Extras::default() };
-        let has_kube = extras.front_proxy.is_some();
-        let certificates = Certificates::load(&config, &extras, has_kube, &self.clock, &self.disk, None).await?;
+        let has_kube = config.front_proxy.is_some();
+        let certificates = Certificates::load(&config, has_kube, &self.clock, &self.disk, None).await?;
         let rejected = self.rejected.list();
         for tls in certificates.different() {
             // A start accepts some revocation lists that a reload rejects, and would lose revocations with them.

@@ -5,12 +5,13 @@
 
 mod data_dir;
 mod file_check;
+mod migration;
 mod ports;
 mod probe;
 mod supervision;
 mod tasks;
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -20,16 +21,12 @@ use tenure_lease::SessionId;
 use tokio::{runtime::Handle, sync::Notify, task::JoinHandle, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub(crate) use self::ports::Extras;
 use self::{
-    data_dir::OpenedDataDir,
+    data_dir::{LockedDataDir, OpenedDataDir},
     ports::{Certificates, Ports, secured},
     tasks::Until,
 };
-pub use self::{
-    ports::{check_files, check_security_files},
-    supervision::Supervision,
-};
+pub use self::{ports::check_files, supervision::Supervision};
 use crate::{
     api::{
         access::{Access, Permissions},
@@ -88,6 +85,8 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Environment {
     /// The ports of the replica.
     pub listeners: Listeners,
+    /// The address of the failover port, which the replica binds by itself. `None`: it has no such port.
+    pub failover: Option<SocketAddr>,
     /// The runtime that serves the client port, on another thread than the one that runs the replica. `None` stands for
     /// the replica's own runtime.
     pub clients: Option<Handle>,
@@ -121,38 +120,30 @@ pub fn run<'a>(
     environment: Environment,
     shutdown: impl Future<Output = ()> + Send + 'a,
 ) -> BoxFuture<'a, anyhow::Result<()>> {
-    run_with(config, environment, Extras::default(), Box::pin(shutdown))
+    run_boxed(config, environment, Box::pin(shutdown))
 }
 
 /// Runs the replica as a future that is boxed here and not generic, so that the compiler translates the server once,
 /// with this crate, and not again for every program that runs one: that took minutes for each.
-pub(crate) fn run_with(
+fn run_boxed(
     config: Config,
     environment: Environment,
-    extras: Extras,
     shutdown: BoxFuture<'_, ()>,
 ) -> BoxFuture<'_, anyhow::Result<()>> {
     Box::pin(async move {
         let data_dir = config.data_dir.clone();
-        run_to_its_end(config, environment, extras, shutdown).await.map_err(|error| with_remedy(error, &data_dir))
+        run_to_its_end(config, environment, shutdown).await.map_err(|error| with_remedy(error, &data_dir))
     })
 }
 
-async fn run_to_its_end(
-    config: Config,
-    environment: Environment,
-    extras: Extras,
-    shutdown: BoxFuture<'_, ()>,
-) -> anyhow::Result<()> {
+async fn run_to_its_end(config: Config, environment: Environment, shutdown: BoxFuture<'_, ()>) -> anyhow::Result<()> {
     let mut rng = StdRng::seed_from_u64(environment.seed);
     let [fresh_replica_id, fresh_cluster_id] = [uuid(&mut rng), uuid(&mut rng)];
     tracing::info!(node = config.node_id, version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "starting");
     environment.supervision.operations.send_replace(config.operations.clone());
     let descriptors = environment.descriptors;
-    let ports =
-        Ports::share_out(&config, &extras, environment.listeners.kube.is_some(), descriptors, &environment.clock)?;
-    let (replica, listeners) =
-        Replica::construct(config, environment, extras, &ports, fresh_replica_id, &mut rng).await?;
+    let ports = Ports::share_out(&config, environment.listeners.kube.is_some(), descriptors, &environment.clock)?;
+    let (replica, listeners) = Replica::construct(config, environment, &ports, fresh_replica_id, &mut rng).await?;
     replica.spawn_tasks();
     let serving = replica.open_ports(listeners, ports, descriptors, &mut rng);
     replica.spawn_operations();
@@ -164,7 +155,7 @@ async fn run_to_its_end(
 /// The parts of a running replica.
 struct Replica {
     config: Config,
-    extras: Extras,
+    failover: Option<SocketAddr>,
     identity: Identity,
     applied: Arc<AppliedState>,
     consensus: Consensus,
@@ -218,7 +209,6 @@ impl Replica {
     async fn construct(
         config: Config,
         environment: Environment,
-        extras: Extras,
         ports: &Ports,
         fresh_replica_id: uuid::Uuid,
         rng: &mut StdRng,
@@ -226,8 +216,16 @@ impl Replica {
         let Environment { listeners: sockets, clients, connector, clock, disk, observer, handshakes, reload, .. } =
             environment;
         let runtimes = Vec::from_iter([Handle::current()].into_iter().chain(clients.clone()).chain(handshakes.clone()));
-        let data_dir = OpenedDataDir::open(&config, &disk, Arc::clone(&clock), fresh_replica_id).await?;
-        let OpenedDataDir { identity, history, table, progress, recovered, log, restored } = data_dir;
+        let locked = LockedDataDir::read(&config, &disk, fresh_replica_id).await?;
+        let certificates = Certificates::load(&config, sockets.kube.is_some(), &clock, &disk, handshakes).await?;
+        let peers = Peers::new(Arc::clone(&connector), locked.identity.clone(), config.raft)
+            .secured_by(certificates.peer.clone())
+            .with_spares_for(ports.peer.rules.connections);
+        if let Some(members) = &locked.members_to_ask {
+            migration::check_members(&config, &locked.identity, &peers, members).await?;
+        }
+        let OpenedDataDir { locked, history, log, restored } = locked.open(&config, &disk, Arc::clone(&clock)).await?;
+        let LockedDataDir { identity, table, progress, recovered, .. } = locked;
         let watches = WatchHub::new(config.limits.watch_queue);
         let waiting = WaiterRegistry::new(SessionId(rng.random()));
         let mut listeners: Vec<Box<dyn OnApplied>> = vec![Box::new(watches.clone()), Box::new(waiting.clone())];
@@ -241,11 +239,9 @@ impl Replica {
         let applied = AppliedState::new(table, progress, listeners, observer);
         applied.endings.lock().report_after(config.node_id, log.opened_at);
 
-        let certificates =
-            Certificates::load(&config, &extras, sockets.kube.is_some(), &clock, &disk, handshakes).await?;
         let access = match config.security.client.clone() {
             Some(settings) => {
-                let (clock, connector) = (Arc::clone(&clock), Arc::clone(&connector));
+                let clock = Arc::clone(&clock);
                 let loading = Access::load(settings, config.node_id, Some(&config.data_dir), clock, &disk, connector);
                 Some(loading.await.context("security.client")?)
             }
@@ -253,8 +249,6 @@ impl Replica {
         };
         let tracer =
             Tracer::start(config.operations.traces_url.as_deref(), config.node_id).context("tracing.endpoint")?;
-        let peers = Peers::new(connector, identity.clone(), config.raft).secured_by(certificates.peer.clone());
-        let peers = peers.with_spares_for(ports.peer.rules.connections);
         let state = Arc::clone(&applied) as _;
         let consensus = Consensus::start(&config, identity.clone(), peers.clone(), state, recovered, log).await?;
         let proposer = Proposer::new(
@@ -271,12 +265,11 @@ impl Replica {
         let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
         let readiness = Readiness::new().confirmed_by(runtimes.len()).timed_by(consensus.pauses().clone());
         let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock))
-            .staying_learner(extras.stays_learner)
             .serving_at(ports.for_clients(), readiness.clone());
         let stopping = CancellationToken::new();
         let replica = Self {
             config,
-            extras,
+            failover: environment.failover,
             identity,
             applied,
             consensus,
@@ -325,7 +318,6 @@ impl Replica {
         }
         let parts = ReplicaParts {
             config: self.config.clone(),
-            immediate_renewals: self.extras.immediate_renewals,
             identity: self.identity.clone(),
             applied_state: Arc::clone(&self.applied),
             consensus: self.consensus.clone(),
@@ -400,11 +392,7 @@ impl Replica {
             backups: self.backups.clone(),
         });
         let (for_console, readiness) = (Arc::clone(&sources), self.readiness.clone());
-        let console = console::console(
-            service,
-            self.extras.console_urls.clone(),
-            Box::new(move || for_console.text(readiness.is_ready(), None)),
-        );
+        let console = console::console(service, Box::new(move || for_console.text(readiness.is_ready(), None)));
         // Probes and scrapers without certificates keep working until the port has some.
         let access = self.access.clone().filter(|_| self.certificates.http.is_some());
         let metrics = Box::new(move |ready, reader: Option<&Permissions>| sources.text(ready, reader));
@@ -427,6 +415,7 @@ impl Replica {
             why = self.consensus.failed() => Err(anyhow::anyhow!("{why}")),
             why = self.supervisor.failed() => Err(anyhow::anyhow!("{why}")),
             clone = self.members.keep_own_addresses() => Err(clone.into()),
+            old = self.watch_for_old_cluster() => Err(old.into()),
             failed = self.take_part(fresh_cluster_id) => match failed {
                 // The reason for which Raft has stopped is also the reason for this error.
                 Err(error) if matches!(error.downcast_ref::<ProposeError>(), Some(ProposeError::Stopped(_))) => {
@@ -444,6 +433,7 @@ impl Replica {
         let Self { config, consensus, .. } = self;
         self.members.found_or_join(self.restored.as_ref(), fresh_cluster_id, &self.stopping).await?;
         consensus.log_committed().await.context("recovering")?;
+        self.applied.until_served().await;
         tracing::info!(node = config.node_id, "recovered");
         if let Some(restored) = &self.restored {
             restored.discard().await;

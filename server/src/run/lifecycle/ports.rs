@@ -1,6 +1,6 @@
 //! The ports of a replica: how many connections each of them takes, and with which certificates.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use futures::StreamExt as _;
@@ -17,7 +17,7 @@ use crate::{
         clock::{Clock, SystemClock},
         descriptors::Descriptors,
     },
-    config::{ClientSecurity, Config, ConfigFile, FrontProxy, Settings, TlsSettings},
+    config::{ClientSecurity, Config, TlsSettings},
     ports::{
         admission::{ConnectionLimits, Port, Rules},
         net::{Incoming, TcpConnector},
@@ -28,23 +28,6 @@ use crate::{
         reload::Reloadable as _,
     },
 };
-
-/// The parts of a replica that neither [`Config`] nor [`super::Environment`] can have a field for.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Extras {
-    /// The file that the configuration came from.
-    pub(crate) config_file: Option<ConfigFile>,
-    /// The address of the failover port.
-    pub(crate) failover: Option<SocketAddr>,
-    pub(crate) front_proxy: Option<Arc<FrontProxy>>,
-    /// More origins of the console, from `TENURE_CONSOLE_URLS`.
-    pub(crate) console_urls: Vec<String>,
-    pub(crate) stays_learner: bool,
-    pub(crate) immediate_renewals: bool,
-    pub(crate) rejects_standbys: bool,
-    /// The largest number of connections to each port for clients.
-    pub(crate) connections: Option<u64>,
-}
 
 /// The certificates of the ports. `None`: the port speaks no TLS.
 pub(super) struct Certificates {
@@ -58,7 +41,6 @@ pub(super) struct Certificates {
 impl Certificates {
     pub(super) async fn load(
         config: &Config,
-        extras: &Extras,
         has_kube: bool,
         clock: &Arc<dyn Clock>,
         disk: &SharedDisk,
@@ -66,7 +48,7 @@ impl Certificates {
     ) -> anyhow::Result<Self> {
         let load = async |settings: Option<&TlsSettings>, role: TlsRole, handshakes: Option<Handle>| {
             let Some(settings) = settings else { return Ok(None) };
-            let front_proxy = extras.front_proxy.clone().filter(|_| role == TlsRole::Kube);
+            let front_proxy = config.front_proxy.clone().filter(|_| role == TlsRole::Kube);
             let loading = PortTls::load(settings.clone(), front_proxy, role, Arc::clone(clock), disk, handshakes);
             loading.await.map(Some).context(role.section())
         };
@@ -100,22 +82,9 @@ impl Certificates {
 ///
 /// # Errors
 /// The error with which a replica would refuse to start, or to take these files while it runs.
-pub async fn check_security_files(config: &Config) -> anyhow::Result<()> {
-    check(config, &Extras::default()).await
-}
-
-/// Does the same as [`check_security_files`] for everything that a configuration file names.
-///
-/// # Errors
-/// The errors of that function.
-pub async fn check_files(settings: &Settings) -> anyhow::Result<()> {
-    check(&settings.config, &Extras { front_proxy: settings.additions.front_proxy.clone(), ..Extras::default() }).await
-}
-
-async fn check(config: &Config, extras: &Extras) -> anyhow::Result<()> {
+pub async fn check_files(config: &Config) -> anyhow::Result<()> {
     let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
-    for tls in Certificates::load(config, extras, extras.front_proxy.is_some(), &clock, &disk, None).await?.different()
-    {
+    for tls in Certificates::load(config, config.front_proxy.is_some(), &clock, &disk, None).await?.different() {
         tls.check_for_peers().and_then(|()| tls.require_trusted_list()).context(tls.section())?;
         tls.warn();
     }
@@ -139,9 +108,9 @@ pub(super) fn secured(incoming: Incoming, tls: &Option<PortTls>) -> Incoming {
 impl Replica {
     /// Serves Kubernetes clients on their port, and on the failover port if there is one. Both share their limits.
     pub(super) fn open_kube_ports(&self, incoming: Incoming, port: Arc<Port>, service: Arc<Service>) {
-        let browsers = kube::BrowserGuard::new(&self.config, self.extras.failover.map(|address| address.port()));
+        let browsers = kube::BrowserGuard::new(&self.config, self.failover.map(|address| address.port()));
         let mut incoming = browsers.watching(incoming);
-        if let Some(address) = self.extras.failover {
+        if let Some(address) = self.failover {
             let (more, task) = kube::failover_port(address, self.reads.clone(), self.peers.clone());
             self.spawn_loop("failover port", &self.clients, Until::Stopping, task);
             incoming = futures::stream::select(incoming, more).boxed();
@@ -165,16 +134,15 @@ pub(super) struct Ports {
 impl Ports {
     pub(super) fn share_out(
         config: &Config,
-        extras: &Extras,
         has_kube: bool,
         descriptors: Descriptors,
         clock: &Arc<dyn Clock>,
     ) -> anyhow::Result<Self> {
         let for_clients = |rules: Rules| {
-            let standby = rules.standby.filter(|_| !extras.rejects_standbys);
+            let standby = rules.standby.filter(|_| config.standby_connections);
             Port::for_clients(Rules { standby, ..rules }, Arc::clone(clock))
         };
-        let shares = ConnectionLimits::for_descriptors(descriptors.limit, has_kube, extras.connections)?;
+        let shares = ConnectionLimits::for_descriptors(descriptors.limit, has_kube, config.limits.connections)?;
         let ports = Self {
             client: for_clients(grpc::rules(shares.clients, config.limits.connections_per_source)),
             peer: Port::new(peer_port::rules(shares.peers)),

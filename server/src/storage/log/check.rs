@@ -13,11 +13,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use raft_log::{chunked_wal, codeq::Decode as _};
+use raft_log::{RaftLogAction, WALRecord, chunked_wal, codeq::Decode as _};
 
 use super::{
-    Expected, Mark,
-    format::DiskRecord,
+    Expected, LogPosition, Mark, Record,
+    format::{DiskRecord, from_disk},
     mark::{self, SavedMark},
     walk::Walk,
 };
@@ -77,6 +77,27 @@ pub(crate) fn verify(dir: &Path, expected: Expected) -> Result<LogSummary, LogEr
 /// Checks every record like [`verify`], and changes nothing.
 pub(crate) fn inspect(dir: &Path, expected: Expected) -> Result<LogSummary, LogError> {
     check(dir, expected, false)
+}
+
+/// Passes the appended entries after a snapshot to `each`, until it returns `false` or a record cannot be read. Changes
+/// nothing.
+pub(crate) fn skim(
+    dir: &Path,
+    snapshot_index: Option<u64>,
+    each: &mut dyn FnMut(LogPosition, Record) -> io::Result<bool>,
+) -> io::Result<()> {
+    for (_, path) in files(dir)? {
+        let mut file = io::BufReader::new(File::open(path)?);
+        while let Ok(record) = DiskRecord::decode(&mut file) {
+            if let WALRecord::Action(RaftLogAction::Append(id, record)) = record
+                && Some(from_disk(&id).index) > snapshot_index
+                && !each(from_disk(&id), record)?
+            {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
 }
 
 fn check(dir: &Path, expected: Expected, repair: bool) -> Result<LogSummary, LogError> {

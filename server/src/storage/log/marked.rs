@@ -59,12 +59,10 @@ pub trait Journal: Send {
         None
     }
     /// See [`Log::read_may_block`].
-    #[doc(hidden)]
     fn read_may_block(&self, _from: u64) -> bool {
         false
     }
     /// See [`Log::write_may_block`].
-    #[doc(hidden)]
     fn write_may_block(&mut self, _cost: u64) -> bool {
         false
     }

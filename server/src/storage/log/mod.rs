@@ -110,12 +110,10 @@ pub trait Log: Send {
     /// write that failed, later calls only say that the thread is gone. Blocks while the thread has work.
     fn writer_failure(&self) -> Option<io::Error>;
     /// Tells whether reading from this index on may wait for the disk.
-    #[doc(hidden)]
     fn read_may_block(&self, _from: u64) -> bool {
         false
     }
     /// Announces a write of records that cost this much, and tells whether it may wait for the disk.
-    #[doc(hidden)]
     fn write_may_block(&mut self, _cost: u64) -> bool {
         false
     }

@@ -82,7 +82,6 @@ impl Record {
     }
 
     /// Returns the membership, if the record is one. The simulation counts its quorums by it.
-    #[doc(hidden)]
     #[must_use]
     pub fn membership(&self) -> Option<tenure_proto::peer::v1::Membership> {
         let body = (self.kind == RecordKind::Membership).then_some(&self.body[..])?;

@@ -17,7 +17,7 @@ use tenure_lease::{
 use tenure_proto::peer::v1 as peer;
 
 use super::{
-    format::{FIRST_VERSION, VERSION},
+    format::{FIRST_VERSION, OLDEST_SERVED, VERSION},
     nature::{Nature, has_sender},
     remarks::Remark,
     work::{action_from_wire, next_from_wire, result_from_wire},
@@ -39,10 +39,9 @@ pub(crate) enum DecodeError {
     Damaged(&'static str),
 }
 
-/// Encodes one entry in the oldest format that its commands allow, but in none before `min_version`. `capacity` is a
-/// hint: the encoded size of the commands.
+/// Encodes one entry in the oldest served format that its commands allow. `capacity` is a hint: the encoded size of the
+/// commands.
 pub(crate) fn encode_entry<'a>(
-    min_version: u32,
     proposer: RaftLeaderId,
     stamp: LeaseTime,
     wall: UnixMillis,
@@ -50,7 +49,7 @@ pub(crate) fn encode_entry<'a>(
     capacity: usize,
 ) -> Bytes {
     let head = peer::Entry {
-        version: commands.clone().map(|command| Nature::of(command).format).fold(min_version, u32::max),
+        version: commands.clone().map(|command| Nature::of(command).format).fold(OLDEST_SERVED, u32::max),
         proposer_term: proposer.term,
         proposer_node: proposer.node,
         stamp_ms: stamp.0,

@@ -6,7 +6,6 @@
 //! Log entries are on disk for ever: a build reads what every earlier build wrote.
 
 pub(crate) mod entry;
-mod first_release;
 pub(crate) mod format;
 pub(crate) mod nature;
 pub(crate) mod outcome;

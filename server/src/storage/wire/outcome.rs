@@ -1,6 +1,6 @@
 //! The outcomes of commands as they travel from the raft leader to the replica that took the call.
 //!
-//! Replicas of earlier releases read these messages, so some outcomes share a kind, and their command tells them apart.
+//! Replicas of the previous release read these messages, so some outcomes share a kind, and their command tells them apart.
 
 use tenure_lease::{
     LeaseTime, QuotaKind, QuotaScope, Refusal, ReleaseOutcome,
@@ -9,7 +9,6 @@ use tenure_lease::{
 use tenure_proto::{peer::v1 as peer, v1};
 
 use super::{
-    first_release::{refusal_from_numbers, refusal_to_numbers},
     public::{ended_to_wire, lease_to_wire, lost_to_wire},
     whole::whole_lease_to_wire,
 };
@@ -94,7 +93,6 @@ fn renewed_to_wire(results: Vec<RenewResult>) -> peer::RenewOutcome {
 
 pub(super) fn refusal_to_wire(refusal: Refusal) -> peer::Refusal {
     use peer::refusal::{HeldByAnother, InUse, QuotaExceeded, Reason, quota_exceeded::Kind};
-    let numbers = refusal_to_numbers(&refusal);
     let reason = match refusal {
         Refusal::Inert => Reason::Inert(true),
         Refusal::NotBootstrapped => Reason::NotBootstrapped(true),
@@ -121,12 +119,12 @@ pub(super) fn refusal_to_wire(refusal: Refusal) -> peer::Refusal {
             Reason::QuotaExceeded(QuotaExceeded { kind: kind.into(), of_namespace, limit })
         }
     };
-    peer::Refusal { reason: Some(reason), ..numbers }
+    peer::Refusal { reason: Some(reason) }
 }
 
 /// Returns the number of shards in use, if the table has rejected an acquire or a job for naming another number.
 ///
-/// Replicas of earlier releases send that outcome as a revision mismatch, which those commands cannot get otherwise.
+/// Replicas of the previous release send that outcome as a revision mismatch, which those commands cannot get otherwise.
 pub(crate) fn shards_mismatch_from_wire(refusal: &peer::Refusal) -> Option<u64> {
     match refusal_from_wire(refusal.clone())? {
         Refusal::RevisionMismatch { current } => Some(current),
@@ -137,9 +135,7 @@ pub(crate) fn shards_mismatch_from_wire(refusal: &peer::Refusal) -> Option<u64> 
 /// Reads a refusal. Returns `None` for a reason that only a newer raft leader knows.
 pub(crate) fn refusal_from_wire(refusal: peer::Refusal) -> Option<Refusal> {
     use peer::refusal::{Reason, quota_exceeded::Kind};
-    let Some(reason) = refusal.reason else { return refusal_from_numbers(&refusal) };
-    Some(match reason {
-        Reason::BrokenRules(_) => return None,
+    Some(match refusal.reason? {
         Reason::Inert(_) => Refusal::Inert,
         Reason::NotBootstrapped(_) => Refusal::NotBootstrapped,
         Reason::NotFound(_) => Refusal::NotFound,

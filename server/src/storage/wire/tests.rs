@@ -40,7 +40,6 @@ fn core_labels() -> Arc<Labels> {
 fn through_the_log(kind: peer::command::Kind) -> Result<engine::Command, DecodeError> {
     let command = peer::Command::from(kind);
     let bytes = encode_entry(
-        2,
         PROPOSER,
         LeaseTime(42),
         UnixMillis(1_700_000_000_000),
@@ -229,7 +228,7 @@ fn renewal_columns_may_be_left_out() {
 fn renewal_takes_little_more_bytes_than_its_tokens() {
     let renew = peer::Renew { tokens: (0..1_000).collect(), ..peer::Renew::default() };
     let command = peer::Command::from(peer::command::Kind::Renew(renew));
-    let bytes = encode_entry(2, PROPOSER, LeaseTime(1), UnixMillis(1), [&command].into_iter(), 0);
+    let bytes = encode_entry(PROPOSER, LeaseTime(1), UnixMillis(1), [&command].into_iter(), 0);
     assert!(bytes.len() < 8_000 + 64, "{}", bytes.len());
 }
 
@@ -285,21 +284,18 @@ fn unknown_kinds_and_versions_are_errors_not_gaps() {
 }
 
 #[test]
-fn senders_are_in_the_log_beside_their_commands_and_only_then_does_the_format_change() {
+fn senders_are_in_the_log_beside_their_commands() {
     let plain = peer::Command::from(peer::command::Kind::Renew(peer::Renew::default()));
     let of = |principal: &str| peer::Command { principal: principal.to_owned().into(), ..plain.clone() };
     let quota = peer::Quota { leases: Some(3), bytes: None, waiters: Some(0) };
     let limited = peer::Command { namespace_quota: Some(quota), ..of("user:b") };
-    let encode = |commands: &[&peer::Command]| {
-        encode_entry(2, PROPOSER, LeaseTime(42), UnixMillis(1), commands.iter().copied(), 0)
-    };
-    let version = |bytes: &[u8]| peer::Entry::decode(bytes).expect("an entry").version;
+    let encode =
+        |commands: &[&peer::Command]| encode_entry(PROPOSER, LeaseTime(42), UnixMillis(1), commands.iter().copied(), 0);
 
     let without = encode(&[&plain, &plain]);
-    assert_eq!((version(&without), decode_entry(&without).expect("readable").0.senders), (2, Vec::new()));
+    assert_eq!(decode_entry(&without).expect("readable").0.senders, Vec::new());
 
     let with = encode(&[&plain, &of("user:a"), &plain, &limited, &plain]);
-    assert_eq!(version(&with), 3);
     let sender = |principal: &str| Sender { principal: Some(principal.into()), quotas: None };
     let namespace = Quota { leases: Some(3), bytes: None, waiters: Some(0) };
     let quotas = Some(Box::new(Quotas { principal: Quota::default(), namespace }));
@@ -308,36 +304,22 @@ fn senders_are_in_the_log_beside_their_commands_and_only_then_does_the_format_ch
 }
 
 #[test]
-fn only_entries_that_replace_leases_or_compare_renewals_have_the_newest_format() {
+fn entry_has_the_oldest_served_format_unless_a_command_needs_a_newer_one() {
     use peer::command::Kind;
-    let version = |kind: Kind| {
-        let commands = [peer::Command::from(Kind::Renew(peer::Renew::default())), kind.into()];
-        let bytes = encode_entry(2, PROPOSER, LeaseTime(42), UnixMillis(1), commands.iter(), 0);
+    let version = |commands: &[peer::Command]| {
+        let bytes = encode_entry(PROPOSER, LeaseTime(42), UnixMillis(1), commands.iter(), 0);
         peer::Entry::decode(bytes).expect("an entry").version
     };
-    let delete = |if_renew_revision| Kind::Delete(peer::Delete { if_renew_revision, ..Default::default() });
-    assert_eq!((version(delete(0)), version(delete(9))), (2, 4));
-    assert_eq!(version(Kind::Replace(peer::Replace::default())), 4);
-}
-
-#[test]
-fn entry_has_the_first_format_only_if_that_is_allowed_and_has_all_that_it_says() {
-    use peer::command::Kind;
-    let version = |min_version, commands: &[peer::Command]| {
-        let bytes = encode_entry(min_version, PROPOSER, LeaseTime(42), UnixMillis(1), commands.iter(), 0);
-        peer::Entry::decode(bytes).expect("an entry").version
-    };
-    let put = |hold| peer::Command::from(Kind::Put(peer::Put { hold, ..Default::default() }));
-    assert_eq!([version(1, &[]), version(1, &[put(None)]), version(2, &[]), version(2, &[put(None)])], [1, 1, 2, 2]);
-    assert_eq!(version(1, &[put(None), put(Some(peer::PutHold::default()))]), 2);
-    assert_eq!(version(1, &[peer::Command { principal: "user:a".into(), ..put(None) }]), 3);
+    let put = || peer::Command::from(Kind::Put(peer::Put::default()));
+    let finish = Kind::SetLimits(peer::SetLimits { finish_upgrade: true, version: 12, ..Default::default() });
+    assert_eq!([version(&[]), version(&[put()]), version(&[put(), finish.into()])], [11, 11, 12]);
 }
 
 #[test]
 fn no_truncation_of_an_entry_panics() {
     let delete = peer::Delete { key: wire_key(), if_revision: 3, if_renew_revision: 4, force: true };
     let command = peer::Command::from(peer::command::Kind::Delete(delete));
-    let bytes = encode_entry(2, PROPOSER, LeaseTime(42), UnixMillis(1), [&command, &command].into_iter(), 0);
+    let bytes = encode_entry(PROPOSER, LeaseTime(42), UnixMillis(1), [&command, &command].into_iter(), 0);
     for end in 0..bytes.len() {
         drop(decode_entry(&bytes[..end]));
     }
@@ -462,11 +444,7 @@ fn refusals_survive_the_wire() {
         Refusal::QuotaExceeded { scope: QuotaScope::Namespace, kind: QuotaKind::Waiters, limit: 0 },
     ];
     for refusal in all {
-        let sent = refusal_to_wire(refusal.clone());
-        let of_first_release = !matches!(refusal, Refusal::Changed { .. } | Refusal::QuotaExceeded { .. });
-        let numbers = peer::Refusal { reason: None, ..sent };
-        assert_eq!(refusal_from_wire(numbers), of_first_release.then(|| refusal.clone()));
-        assert_eq!(refusal_from_wire(sent), Some(refusal));
+        assert_eq!(refusal_from_wire(refusal_to_wire(refusal.clone())), Some(refusal));
     }
     assert_eq!(refusal_from_wire(peer::Refusal::default()), None);
 }

@@ -192,7 +192,7 @@ mod tests {
         let sent = command_to_wire(command).expect("a command of a front end");
         assert!(can_be_logged(&sent));
         let proposer = RaftLeaderId::default();
-        let bytes = encode_entry(2, proposer, LeaseTime(now), UnixMillis(now), [&sent].into_iter(), 0);
+        let bytes = encode_entry(proposer, LeaseTime(now), UnixMillis(now), [&sent].into_iter(), 0);
         let (entry, _) = decode_entry(&bytes).expect("readable");
         assert_eq!(format!("{:?}", entry.commands), format!("[{command:?}]"), "everything is in the log");
         let outcome = table.execute(proposer, entry, false).outcomes.remove(0);

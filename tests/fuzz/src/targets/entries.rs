@@ -23,7 +23,7 @@ fn run(input: &[u8]) -> bool {
     if needed > format {
         // No replica writes an entry in too old a format, whose snapshots cannot store what the commands add. It must
         // still apply safely. The snapshot is checked below, in the format that a replica would have written.
-        // Valid entries of format 1 also come here, because `entry_bytes` writes at least format 2.
+        // Valid entries of the formats that are only replayed also come here, because `entry_bytes` writes none.
         let mislabelled = apply_twice(input, &entry, format);
         mislabelled.check_invariants();
         table::check_aging(mislabelled);

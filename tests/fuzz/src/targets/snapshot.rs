@@ -12,7 +12,7 @@ use std::{
 
 use tenure_lease::LeaseTable;
 use tenure_server::{
-    disk::{Disk, Expected, NewFile, OpenedLog},
+    disk::{Disk, EntryVisitor, Expected, NewFile, OpenedLog},
     fuzzing as server,
 };
 
@@ -123,6 +123,10 @@ impl Disk for OneFile {
     }
 
     fn open_log(&self, _: &Path, _: Expected) -> anyhow::Result<OpenedLog> {
+        anyhow::bail!("this disk has no log")
+    }
+
+    fn read_log(&self, _: &Path, _: Expected, _: &mut EntryVisitor<'_>) -> anyhow::Result<()> {
         anyhow::bail!("this disk has no log")
     }
 }

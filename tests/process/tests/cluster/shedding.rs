@@ -14,7 +14,7 @@ use tenure_tests::{
     waiter::Waiter,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tonic::{Code, Request, Status, Streaming, transport::Endpoint};
+use tonic::{Code, Request, Status, Streaming};
 
 fn request(holder: &str) -> v1::AcquireRequest {
     v1::AcquireRequest { request_id: holder.into(), ..api::acquire("default", "lock", holder, 600_000) }
@@ -69,10 +69,6 @@ async fn replica_without_a_quorum_sheds_its_clients_and_waiters_keep_their_place
     let token = api.grant(request("first")).await?.token;
     let waiters = [Waiter::join(&api, request("second")).await?, Waiter::join(&api, request("third")).await?];
     let changes = watch(&api, 0).await?;
-    let endpoint = Endpoint::new(format!("http://{}", api.addr))?.origin("http://balancer:1".parse()?);
-    let channel = endpoint.user_agent("tenure-client/0.1.4")?.connect_lazy();
-    let lease = v1::lease_service_client::LeaseServiceClient::new(channel);
-    let old_sdk = tokio::spawn(drain(watch(&Api { lease, ..fresh() }, 0).await?));
     let kube = KubeApi::new(&cluster.replica(1)?.kube.addr());
     let client = Client::builder().endpoints([&api.addr]).request_timeout(Duration::from_secs(4)).build()?;
     let election = client.election("lock").build()?;
@@ -106,7 +102,6 @@ async fn replica_without_a_quorum_sheds_its_clients_and_waiters_keep_their_place
     fresh().release("default", "lock", token).await?;
     let next = second.granted().await?;
     ensure!(soon(patient).await???.is_some_and(|leader| leader.token == next.token));
-    ensure!(!old_sdk.is_finished(), "an old SDK behind a balancer could not resume its watch");
     cluster.passed()
 }
 

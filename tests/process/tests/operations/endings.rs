@@ -1,4 +1,4 @@
-//! The history of endings on real replicas: time ranges, metrics, logs and upgrades. `sdk-tests/endings.py` causes each
+//! The history of endings on real replicas: time ranges, metrics and logs. `sdk-tests/endings.py` causes each
 //! kind of ending.
 
 use std::collections::BTreeSet;
@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use tenure_tests::{
-    Api, Cluster, Settings, api, releases,
-    v1::{self, ending::Cause, holder_report::Cause as Reported},
+    Api, Cluster, Settings, api,
+    v1::{self, holder_report::Cause as Reported},
     wait::eventually,
 };
 use tonic::Code;
 
-use crate::operator::{logged, says, tenure, times_logged};
+use crate::operator::{says, tenure, times_logged};
 
 fn report(cause: Reported) -> Option<v1::HolderReport> {
     Some(v1::HolderReport { cause: cause.into(), ..Default::default() })
@@ -171,37 +171,6 @@ async fn only_requests_that_have_the_field_stale_are_advised_to_set_it() -> anyh
         eventually(async || api.acquire(request.clone()).await.err().and_then(shed).context("no rejection")).await?;
     let history = eventually(async || api.history("a").await.err().and_then(shed).context("no rejection")).await?;
     ensure!(!acquire.contains("stale") && !history.contains("stale"), "{acquire}\n{history}");
-    cluster.passed()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "builds an older release: .ci/run upgrades"]
-async fn older_release_ignores_reports_and_they_begin_when_the_upgrade_is_finished() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("before-reports", Settings::one())?;
-    let release = releases::named("4de87a1")?;
-    releases::install(cluster.replica(1)?, Some(&release))?;
-    cluster.start_all().await?;
-    let api = cluster.api();
-    hold_and_release(&api, "default", "lock", Reported::Shutdown).await?;
-    says(&tenure(&cluster, "why lock", 1).await?, "needs replicas that run 0.1.6")?;
-
-    // Neither a report nor a revocation ends the way back.
-    for program in [None, Some(&release), None] {
-        cluster.kill_all()?;
-        releases::install(cluster.replica(1)?, program)?;
-        cluster.start_all().await?;
-        hold_and_release(&api, "default", "lock", Reported::Shutdown).await?;
-        api.grant(api::acquire("default", "lock", "me", 600_000)).await?;
-        tenure(&cluster, "revoke lock", 0).await?;
-    }
-    hold_and_release(&api, "default", "lock", Reported::Shutdown).await?;
-    says(&tenure(&cluster, "why lock", 0).await?, "tenure cluster upgrade --finish")?;
-    tenure(&cluster, "cluster upgrade --finish", 0).await?;
-    logged(cluster.replica(1)?, "the cluster uses version 11").await?;
-    hold_and_release(&api, "default", "lock", Reported::Shutdown).await?;
-    let causes = Vec::from_iter(api.history("lock").await?.into_iter().filter_map(|hold| Some(hold.ending?.cause())));
-    let earlier = [Cause::Revoked, Cause::Released].repeat(3);
-    ensure!(causes == [&[Cause::Shutdown, Cause::Released], &earlier[..], &[Cause::Released]].concat(), "{causes:?}");
     cluster.passed()
 }
 

@@ -1,16 +1,14 @@
-//! Results and job records through an upgrade, a restart, the pages of lists and the metrics.
+//! Results and job records through a restart, the pages of lists and the metrics.
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use tenure_tests::{
     Cluster, Settings,
     api::{self, Api},
-    releases,
     v1::{self, job::State, update_job_request::Action},
     wait::eventually,
 };
-use tonic::Code;
 
-use crate::operator::{metric, tenure};
+use crate::operator::metric;
 
 fn failure(message: String) -> Option<v1::HoldResult> {
     Some(v1::HoldResult { failed: true, code: 42, message })
@@ -32,23 +30,9 @@ async fn fail_run(api: &Api) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "builds an older release: .ci/run upgrades"]
-async fn older_release_can_return_until_the_upgrade_is_finished_and_then_results_are_kept() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("results", Settings::one())?;
-    let (old, api) = (releases::named("1e19452")?, cluster.api());
-    for release in [Some(&old), None, Some(&old), None] {
-        cluster.kill_all()?;
-        releases::install(cluster.replica(1)?, release)?;
-        cluster.start_all().await?;
-        fail_run(&api).await?;
-        let refused = api.lease.clone().update_job(attend("job")).await.err().context("the job has a record")?;
-        ensure!(
-            refused.code() == if release.is_some() { Code::Unimplemented } else { Code::FailedPrecondition },
-            refused
-        );
-        ensure!(api.get("default", "job").await?.results.is_none());
-    }
-    tenure(&cluster, "cluster upgrade --finish", 0).await?;
+async fn results_are_bounded_and_outlast_a_restart() -> anyhow::Result<()> {
+    let mut cluster = Cluster::one("results").await?;
+    let api = cluster.api();
     api.lease.clone().update_job(attend("job")).await?;
     for _ in 0..12 {
         fail_run(&api).await?;

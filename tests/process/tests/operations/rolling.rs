@@ -1,10 +1,9 @@
-//! Rolling upgrades from each release, with its real program. Members differ only in their programs, so all orders come
+//! Rolling upgrades from the previous release, with its real program. Members differ only in their programs, so all orders come
 //! down to one or two upgraded members, under a raft leader of either kind.
 
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use tenure_client::Client;
 use tenure_tests::{
@@ -18,19 +17,13 @@ use tokio::task::JoinSet;
 use tonic::Code;
 
 use crate::{
-    operator::{says, tenure, times_logged, write_until_snapshot_is_needed},
-    sharing::{sdk_fails_and_holds_nothing, sharing_is_refused, sharing_works},
-    upgrade::{NEWEST, later_writes},
+    operator::{logged, says, tenure, times_logged, write_until_snapshot_is_needed},
+    sharing::sharing_works,
+    upgrade::NEWEST,
 };
 
 /// The duration of the holds, which no slow election outlasts.
 const DURATION_MS: u64 = 15_000;
-
-/// The number of clusters that roll at a time. The programs of the releases are not optimised, and need much CPU.
-const ROLLS_AT_A_TIME: usize = 2;
-
-/// The first cluster version with subleases and yields.
-const FIRST_WITH_SHARING: u32 = 7;
 
 /// A cluster between a release and this build.
 struct Roll {
@@ -110,26 +103,8 @@ impl Roll {
             })
             .await
             .with_context(at)?;
-            if supported.contains(&1) && self.is_upgraded(replica.id) {
-                for answer in later_writes(replica, "too-new").await? {
-                    ensure!(
-                        answer.as_ref().is_err_and(|why| why.contains("needs cluster version")),
-                        "{answer:?} {}",
-                        at()
-                    );
-                }
-            }
-            if supported.iter().any(|version| *version < FIRST_WITH_SHARING) {
-                if self.is_upgraded(replica.id) {
-                    sharing_is_refused(&replica.api, "rolled", "lease-0").await.with_context(at)?;
-                }
-                sdk_fails_and_holds_nothing(&replica.api).await.with_context(at)?;
-            } else if self.release.version >= FIRST_WITH_SHARING {
-                eventually(async || sharing_works(&replica.api).await).await.with_context(at)?;
-            }
-            if self.is_upgraded(raft_leader) {
-                eventually(async || broken_rule_is_refused(&replica.api).await).await.with_context(at)?;
-            }
+            eventually(async || sharing_works(&replica.api).await).await.with_context(at)?;
+            eventually(async || broken_rule_is_refused(&replica.api).await).await.with_context(at)?;
         }
         self.compare_states().await
     }
@@ -150,7 +125,7 @@ async fn refusals_arrive(api: &Api) -> anyhow::Result<()> {
     .map(|error| error.map(|status| status.code()));
     let expected = [Code::AlreadyExists, Code::Aborted, Code::FailedPrecondition, Code::NotFound, Code::NotFound];
     ensure!(codes == expected.map(Some), "{codes:?}");
-    // The releases keep bars and ended holds of one entry in different orders.
+    // Both releases must keep the bars and ended holds of one entry in the same order.
     let name = format!("brief-{}", tenure_tests::clock::now());
     let token = api.grant(api::acquire("rolled", &name, "brief", 60_000)).await?.token;
     let bar = |namespace: &str| {
@@ -167,11 +142,7 @@ async fn refusals_arrive(api: &Api) -> anyhow::Result<()> {
 async fn broken_rule_is_refused(api: &Api) -> anyhow::Result<()> {
     let labels = (0..65).map(|n| (format!("label-{n}"), String::new())).collect();
     let answer = api.lease.clone().put(v1::PutRequest { name: "labelled".into(), labels, ..Default::default() }).await;
-    // Earlier releases say "refused".
-    let is_refusal = |status: &tonic::Status| {
-        status.code() == Code::InvalidArgument || ["rejected", "refused"].iter().any(|it| status.message().contains(it))
-    };
-    ensure!(answer.as_ref().is_err_and(is_refusal), "{answer:?}");
+    ensure!(answer.as_ref().is_err_and(|status| status.code() == Code::InvalidArgument), "{answer:?}");
     Ok(())
 }
 
@@ -201,7 +172,10 @@ async fn wait_for(name: String, endpoints: Vec<String>) -> anyhow::Result<()> {
     }
 }
 
-async fn roll_from(release: Release) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "builds an older release: .ci/run upgrades"]
+async fn older_release_rolls_under_every_raft_leader_and_loses_no_lease() -> anyhow::Result<()> {
+    let release = releases::latest()?;
     let settings = Settings { snapshot_log_bytes: "64KiB", ..Settings::calm() };
     let mut cluster = Cluster::prepare("rolling", settings)?;
     cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, Some(&release)))?;
@@ -244,31 +218,23 @@ async fn roll_from(release: Release) -> anyhow::Result<()> {
         roll.cluster.start_all().await?;
     }
     roll.use_under(3).await?;
-    for answer in later_writes(&roll.cluster.replicas[0], "at-last").await? {
-        answer.map_err(anyhow::Error::msg)?;
-    }
-    // Until the upgrade is finished, a member can go back to any release but the first.
-    if roll.release.version > 1 {
-        roll.stop(1).await?;
-        releases::install(roll.cluster.replica(1)?, Some(&roll.release))?;
-        roll.cluster.start_all().await?;
-        roll.compare_states().await?;
-        let finish = async || tenure(&roll.cluster, "cluster upgrade --finish", 1).await;
-        if roll.release.version < NEWEST {
-            eventually(async || says(&finish().await?, "upgrade it first")).await?;
-        }
-        roll.stop(1).await?;
-        releases::install(roll.cluster.replica(1)?, None)?;
-        roll.cluster.start_all().await?;
-    }
+    // Until the upgrade is finished, a member can go back.
+    roll.stop(1).await?;
+    releases::install(roll.cluster.replica(1)?, Some(&roll.release))?;
+    roll.cluster.start_all().await?;
+    roll.compare_states().await?;
+    eventually(async || says(&tenure(&roll.cluster, "cluster upgrade --finish", 1).await?, "upgrade it first")).await?;
+    roll.stop(1).await?;
+    releases::install(roll.cluster.replica(1)?, None)?;
+    roll.cluster.start_all().await?;
     let check = async || tenure(&roll.cluster, "cluster upgrade --check", 0).await;
-    if roll.release.version < NEWEST {
-        eventually(async || says(&check().await?, "upgrade --finish")).await?;
-        eventually(async || says(&check().await?, &format!(", and all members support {NEWEST}"))).await?;
-        says(&tenure(&roll.cluster, "cluster status", 0).await?, "Under way: the upgrade from cluster version")?;
-    }
+    eventually(async || says(&check().await?, "upgrade --finish")).await?;
+    eventually(async || says(&check().await?, &format!(", and all members support {NEWEST}"))).await?;
+    says(&tenure(&roll.cluster, "cluster status", 0).await?, "Under way: the upgrade from cluster version")?;
     eventually(async || tenure(&roll.cluster, "cluster upgrade --finish", 0).await).await?;
     eventually(async || says(&check().await?, &format!("that supports {NEWEST}"))).await?;
+    logged(roll.cluster.replica(1)?, &format!("the cluster uses version {NEWEST}: no member can be downgraded"))
+        .await?;
     for api in roll.cluster.apis() {
         sharing_works(&api).await?;
     }
@@ -282,14 +248,6 @@ async fn roll_from(release: Release) -> anyhow::Result<()> {
     soon(waiters.join_all()).await?.into_iter().try_for_each(|granted| granted)?;
     history.check()?;
     roll.cluster.passed()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "builds an older release: .ci/run upgrades"]
-async fn older_releases_roll_under_every_raft_leader_and_lose_no_lease() -> anyhow::Result<()> {
-    let roll =
-        async |release: Release| roll_from(release.clone()).await.with_context(|| format!("from {}", release.name()));
-    stream::iter(releases::all()?).map(roll).buffer_unordered(ROLLS_AT_A_TIME).try_collect().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,70 +1,21 @@
-//! Subleases and yields across restarts, snapshots, restores and upgrades, and their metrics.
+//! Subleases and yields across restarts, snapshots and restores, and their metrics.
 
 use anyhow::{Context as _, ensure};
-use tenure_client::Client;
 use tenure_tests::{
     Api, Cluster, Settings, Waiter,
-    api::{self, refused_as, shared, whole},
-    clock, releases,
+    api::{self, shared, whole},
+    clock,
     v1::{self, lease::State},
-    wait::{HANG_TIMEOUT, eventually},
+    wait::eventually,
 };
-use tonic::Code;
 
 use crate::{
     backups::restore,
-    operator::{logged, metric, says, tenure, write_until_snapshot_is_needed},
+    operator::{logged, metric, tenure, write_until_snapshot_is_needed},
 };
-
-/// The last release without subleases and yields.
-const BEFORE_SHARING: &str = "6c21122";
-const TOO_OLD: &str = "CLUSTER_VERSION_TOO_OLD";
 
 fn fresh_name() -> String {
     format!("new-{}", clock::now())
-}
-
-/// Checks that a replica of this build refuses each new field while a member is older. `held` is a lease that is held.
-pub(crate) async fn sharing_is_refused(api: &Api, namespace: &str, held: &str) -> anyhow::Result<()> {
-    let name = &fresh_name();
-    // A change of the raft leader may cause another refusal first.
-    eventually(async || {
-        for request in [
-            shared(name, "new", 0, 0),
-            v1::AcquireRequest { priority: 1, ..whole(name, "new") },
-            v1::AcquireRequest { drain: api::seconds(0), ..whole(name, "new") },
-            v1::AcquireRequest { preempt_after: api::seconds(0), ..whole(name, "new") },
-            api::worker(name, "new", 2),
-            api::due(name, "new", 1),
-        ] {
-            refused_as(api.acquire(request).await, Code::FailedPrecondition, TOO_OLD)?;
-        }
-        refused_as(api.get("default", name).await, Code::NotFound, "LEASE_NOT_FOUND")?;
-        let v1::Lease { namespace, name, token, .. } = api.get(namespace, held).await?;
-        let asked = v1::YieldRequest { namespace: namespace.clone(), name: name.clone(), ..Default::default() };
-        refused_as(api.lease.clone().r#yield(asked).await, Code::FailedPrecondition, TOO_OLD)?;
-        let complete =
-            v1::CompleteRequest { namespace: namespace.clone(), name: name.clone(), token, ..Default::default() };
-        refused_as(api.lease.clone().complete(complete).await, Code::FailedPrecondition, TOO_OLD)?;
-        let release = v1::ReleaseRequest { namespace, name, token, successor: "next".into(), ..Default::default() };
-        refused_as(api.lease.clone().release(release).await, Code::FailedPrecondition, TOO_OLD)
-    })
-    .await
-}
-
-/// Checks that the SDK gets neither a sublease nor a priority from a cluster with an older member, and says why.
-pub(crate) async fn sdk_fails_and_holds_nothing(api: &Api) -> anyhow::Result<()> {
-    let client = Client::builder().endpoints([&api.addr]).request_timeout(HANG_TIMEOUT).build()?;
-    let names = [fresh_name(), fresh_name()];
-    for request in [client.lease(&names[0]).limit(2), client.lease(&names[1]).priority(1)] {
-        let error = request.duration(HANG_TIMEOUT * 20).acquire().await.err().context("the lease was granted")?;
-        ensure!(error.reason() == Some(TOO_OLD) || error.to_string().contains("too old"), "{error}");
-    }
-    client.settled().await;
-    let leases = eventually(async || Ok(api.list("default", "").await?)).await?;
-    let held = leases.iter().find(|lease| names.contains(&lease.name) && lease.state() == State::Held);
-    ensure!(held.is_none(), "the SDK has left a hold: {held:?}");
-    Ok(())
 }
 
 /// Checks that readers share a lease, and that they yield it to a client that knows nothing of them.
@@ -79,35 +30,6 @@ pub(crate) async fn sharing_works(api: &Api) -> anyhow::Result<()> {
         api.release("default", name, reader.token).await?;
     }
     writer.granted().await.map(drop)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "builds an older release: .ci/run upgrades"]
-async fn older_release_shares_nothing_and_its_holder_is_a_writer_after_the_upgrade() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("before-sharing", Settings::one())?;
-    releases::install(cluster.replica(1)?, Some(&releases::named(BEFORE_SHARING)?))?;
-    cluster.start_all().await?;
-    let api = cluster.api();
-    sdk_fails_and_holds_nothing(&api).await?;
-    let old = api.grant(whole("schema", "old")).await?;
-    let client = Client::builder().endpoints([&api.addr]).request_timeout(HANG_TIMEOUT).build()?;
-    let asked = client.request_yield("schema").await;
-    ensure!(asked.as_ref().is_err_and(|error| !error.outcome_unknown()), "{asked:?}");
-
-    // The first use raises the cluster version, without `cluster upgrade --finish`.
-    cluster.kill_all()?;
-    releases::install(cluster.replica(1)?, None)?;
-    cluster.start_all().await?;
-    let reader = Waiter::join(&api, v1::AcquireRequest { priority: 1, ..shared("schema", "new", 0, 0) }).await?;
-    ensure!(api.renewed(old.token).await?.yield_in.is_none());
-    api.release("default", "schema", old.token).await?;
-    ensure!(reader.granted().await?.token > old.token);
-    // The check fails only because a lone replica cannot restart without an outage.
-    eventually(async || says(&tenure(&cluster, "cluster upgrade --check", 1).await?, "that supports 7")).await?;
-    logged(cluster.replica(1)?, "the cluster uses version 7: no member can be downgraded").await?;
-    says(&tenure(&cluster, "cluster upgrade --finish", 0).await?, "uses version 11")?;
-    logged(cluster.replica(1)?, "the cluster uses version 11: no member can be downgraded").await?;
-    cluster.passed()
 }
 
 /// Returns what a replica has of the holds and the queues of `db` and `gpus`, without the times that run.

@@ -1,95 +1,124 @@
 //! The cluster version: when it rises, and what is refused until then.
 
-use std::fs;
+use std::{collections::BTreeMap, fs, path::Path};
 
 use anyhow::ensure;
-use serde_json::json;
-use tenure_tests::{
-    Cluster, Settings, api,
-    kube::{self, KubeApi},
-    releases,
-    replica::Replica,
-    v1,
-    wait::eventually,
-};
+use rustix::process::Signal;
+use tenure_tests::{Cluster, api, releases, replica::Replica, stored, wait::eventually};
 
-use crate::operator::{logged, says, tenure, tenured};
+use crate::operator::{says, tenure};
 
 /// The newest cluster version that this build supports.
-pub(crate) const NEWEST: u32 = 11;
-/// The release that supports only cluster version 1.
-const FIRST_RELEASE: &str = "f1037ef";
+pub(crate) const NEWEST: u32 = 12;
 
-/// Tries the writes of cluster version 4 that need no user: a put with a hold, and one of a Kubernetes client.
-pub(crate) async fn later_writes(replica: &Replica, name: &str) -> anyhow::Result<[Result<(), String>; 2]> {
-    let hold = v1::DeclaredHold { holder: "me".into(), duration: api::seconds(600), ..Default::default() };
-    let put = v1::PutRequest { name: name.into(), hold: Some(hold), ..Default::default() };
-    let put = replica.api.lease.clone().put(put).await.map(drop).map_err(|status| status.message().to_owned());
-    let object = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": name}});
-    let (status, answer) = KubeApi::new(&replica.kube.addr()).send("POST", &kube::leases("kube"), &object).await?;
-    Ok([put, if status.is_success() { Ok(()) } else { Err(answer.to_string()) }])
+/// Starts the previous release on the data of the one before it, as after an upgrade that was not finished.
+async fn unfinished_upgrade() -> anyhow::Result<Cluster> {
+    let [.., older, previous] = &releases::all()?[..] else { anyhow::bail!("there are not two releases") };
+    let mut cluster = stored::cluster::unpack(older)?;
+    cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, Some(previous)))?;
+    cluster.start_all().await?;
+    eventually(async || tenure(&cluster, "cluster health", 0).await).await?;
+    Ok(cluster)
 }
 
-async fn of_first_release(test: &str, top: &'static str) -> anyhow::Result<Cluster> {
-    let (mut cluster, first) =
-        (Cluster::prepare(test, Settings { top, ..Settings::failovers() })?, releases::named(FIRST_RELEASE)?);
-    cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, Some(&first)))?;
-    cluster.start_all().await.map(|()| cluster)
+/// Returns the content of every file below a folder.
+fn files_in(dir: &Path) -> anyhow::Result<BTreeMap<std::path::PathBuf, Vec<u8>>> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            files.extend(files_in(&path)?);
+        } else {
+            files.insert(path.clone(), fs::read(path)?);
+        }
+    }
+    Ok(files)
+}
+
+async fn exits_and_says_what_to_do(replica: &mut Replica) -> anyhow::Result<()> {
+    ensure!(replica.exited().await?.code() == Some(1));
+    let log = replica.log_tail(3);
+    ensure!(log.contains("tenure cluster upgrade --finish") && log.contains("stop all replicas"), "{log}");
+    Ok(())
+}
+
+/// Checks that the first two replicas still serve, and have not raised the cluster version.
+async fn is_untouched(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.replicas[..2].iter_mut().try_for_each(Replica::still_alive)?;
+    eventually(async || cluster.api().renewed(cluster.api().get("default", "last").await?.token).await).await?;
+    says(&tenure(cluster, "cluster status", 0).await?, "the upgrade from cluster version 10")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "builds an older release: .ci/run upgrades"]
-async fn older_release_once_upgraded_needs_all_members_only_for_the_first_command_of_the_newest_version()
--> anyhow::Result<()> {
-    // Nothing writes here, so the version must rise without a command.
-    let mut cluster = of_first_release("first-use", "server_identity = false").await?;
-    cluster.kill_all()?;
-    cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, None))?;
-    cluster.start_all().await?;
-    eventually(async || says(&tenure(&cluster, "cluster upgrade --check", 0).await?, "that supports 4")).await?;
-    cluster.settled().await?;
-
-    // Two members elect a raft leader while the third is down.
-    cluster.kill_all()?;
-    cluster.replicas[..2].iter_mut().try_for_each(Replica::spawn)?;
-    for (replica, name) in cluster.replicas.iter_mut().zip(["first", "second"]) {
-        replica.ready().await?;
-        for answer in later_writes(replica, name).await? {
-            answer.map_err(anyhow::Error::msg)?;
-        }
+async fn older_release_below_the_served_versions_is_left_alone_until_its_upgrade_is_finished() -> anyhow::Result<()> {
+    let (mut cluster, previous) = (unfinished_upgrade().await?, releases::latest()?);
+    let replica = cluster.replica(3)?;
+    replica.kill()?;
+    let before = files_in(&replica.data_dir)?;
+    releases::install(replica, None)?;
+    // The members on record are enough.
+    let config = fs::read_to_string(&replica.config)?;
+    let sections = config.split("\n[").filter(|section| !section.starts_with("[members]]"));
+    let without_members = Vec::from_iter(sections).join("\n[").replace("bootstrap = true", "");
+    for config in [without_members, config] {
+        fs::write(&replica.config, config)?;
+        replica.spawn()?;
+        exits_and_says_what_to_do(replica).await?;
+        ensure!(files_in(&replica.data_dir)? == before, "the data directory has changed");
     }
-    says(&tenure(&cluster, "revoke first", 1).await?, "node 3 does not respond")?;
+    is_untouched(&mut cluster).await?;
+
+    releases::install(cluster.replica(3)?, Some(&previous))?;
     cluster.start_all().await?;
-    eventually(async || tenure(&cluster, "revoke first", 0).await).await?;
-    cluster.settled().await?;
+    eventually(async || tenure(&cluster, "cluster upgrade --finish", 0).await).await?;
     cluster.replica(3)?.kill()?;
-    tenure(&cluster, "revoke second", 0).await?;
+    releases::install(cluster.replica(3)?, None)?;
+    cluster.start_all().await?;
+    cluster.replica(3)?.api.grant(api::acquire("default", "upgraded", "me", 60_000)).await?;
     cluster.passed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "builds an older release: .ci/run upgrades"]
-async fn older_release_keeps_a_replica_with_users_from_writing_and_that_says_why() -> anyhow::Result<()> {
-    let mut cluster = of_first_release("users", "").await?;
-    for words in ["init", "member --cluster prod 1", "user --cluster prod alice"] {
-        tenured(&cluster, &format!("cert {words} --dir ca"), 0).await?;
-    }
-    let [ca, cert, key] = ["ca.pem", "member-1.pem", "member-1.key"].map(|file| cluster.dir().join("ca").join(file));
-    let replica = cluster.replica(1)?;
-    replica.kill()?;
+async fn older_release_below_the_served_versions_is_noticed_after_the_start() -> anyhow::Result<()> {
+    let mut cluster = unfinished_upgrade().await?;
+    // Its log falls behind, so that it cannot be elected.
+    cluster.replica(3)?.kill()?;
+    eventually(async || cluster.api().grant(api::acquire("default", "missed", "me", 60_000)).await).await?;
+    cluster.replicas[..2].iter().try_for_each(|replica| replica.signal(Signal::STOP))?;
+    let replica = cluster.replica(3)?;
     releases::install(replica, None)?;
-    let section =
-        format!("\n[security]\ncluster = \"prod\"\n[security.client]\nca = {ca:?}\ncert = {cert:?}\nkey = {key:?}\n");
-    fs::write(&replica.config, fs::read_to_string(&replica.config)? + &section)?;
     replica.spawn()?;
-    // The lease of the replica itself belongs to a principal, too.
-    logged(replica, "rejecting commands that need").await?;
-    let as_user = "--ca ca/ca.pem --cert ca/user-alice.pem --key ca/user-alice.key --endpoints";
-    let acquire = format!("acquire job --holder web {as_user} {}", replica.api.addr);
-    eventually(async || says(&tenure(&cluster, &acquire, 1).await?, "node 2 supports only 1")).await?;
-    let old = cluster.replica(2)?;
-    ensure!(old.api.get("default", "job").await.is_err_and(|status| status.code() == tonic::Code::NotFound));
-    cluster.replicas.iter_mut().try_for_each(Replica::still_alive)?;
+    eventually(async || Ok(replica.api.status().await?)).await?;
+    ensure!(!replica.serves_soon().await);
+    cluster.replicas[..2].iter().try_for_each(|replica| replica.signal(Signal::CONT))?;
+    exits_and_says_what_to_do(cluster.replica(3)?).await?;
+    is_untouched(&mut cluster).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "builds an older release: .ci/run upgrades"]
+async fn older_release_below_the_served_versions_cannot_keep_an_empty_replica() -> anyhow::Result<()> {
+    let mut cluster = unfinished_upgrade().await?;
+    let replaced = cluster.replica(3)?;
+    replaced.kill()?;
+    replaced.wipe()?;
+    releases::install(replaced, None)?;
+    replaced.spawn()?;
+    exits_and_says_what_to_do(replaced).await?;
+
+    // Without [[members]], it learns of the cluster only when it is added.
+    let added = cluster.add_replica(4)?;
+    added.spawn()?;
+    eventually(async || Ok(added.api.status().await?)).await?;
+    let request =
+        tenure_tests::v1::AddMemberRequest { node_id: 4, peer_address: added.peer_addr(), learner_only: true };
+    let mut old = cluster.api().cluster;
+    tokio::spawn(async move { old.add_member(request).await });
+    exits_and_says_what_to_do(cluster.replica(4)?).await?;
+    is_untouched(&mut cluster).await?;
     cluster.passed()
 }
 
@@ -118,9 +147,9 @@ async fn older_release_cannot_join_a_new_cluster() -> anyhow::Result<()> {
     let check = async || tenure(&cluster, "cluster upgrade --check", 0).await;
     eventually(async || says(&check().await?, &format!("that supports {NEWEST}"))).await?;
     let old = cluster.add_replica(4)?;
-    releases::install(old, Some(&releases::named(FIRST_RELEASE)?))?;
+    releases::install(old, Some(&releases::latest()?))?;
     old.spawn()?;
     let add = format!("cluster add-member 4 {}", old.peer_addr());
-    eventually(async || says(&tenure(&cluster, &add, 1).await?, "supports only cluster version 1")).await?;
+    eventually(async || says(&tenure(&cluster, &add, 1).await?, "runs an earlier release")).await?;
     cluster.passed()
 }

@@ -8,7 +8,6 @@ mod clock_jumps;
 mod edge_cases;
 mod elections;
 mod examples;
-mod first_release;
 mod guard_registration;
 mod handovers;
 mod in_doubt;

@@ -28,10 +28,7 @@ use tonic::{Code, Status};
 
 use crate::{
     base::clock::SystemClock,
-    config::{
-        Addresses, AuditLevel, AuditOnFull, AuditSettings, ClientSecurity, Config, RaftTiming, Security, ServiceLimits,
-        TlsMode,
-    },
+    config::{Addresses, AuditLevel, AuditOnFull, AuditSettings, ClientSecurity, Config, Security, TlsMode},
     ports::{
         net::{self, Listeners, TcpConnector},
         tls::tests::Authority,
@@ -138,25 +135,18 @@ impl Secured {
         let addr = |n: usize| ports[n].local_addr().expect("bound").to_string();
         let addresses = Addresses { client: addr(0), peer: addr(1), http: addr(2), kube: addr(3) };
         let config = Config {
-            node_id: 1,
-            data_dir: dir.path().join("data"),
-            advertise: addresses.clone(),
             initial_members: vec![(1, addr(1))],
             bootstrap: true,
-            raft: RaftTiming::default(),
-            limits: ServiceLimits::default(),
-            snapshot_log_bytes: 1 << 26,
             history: false,
-            server_identity: Some(Duration::from_secs(30)),
             host_name: "host".into(),
-            expired_holder: Default::default(),
-            operations: Default::default(),
             security,
+            ..Config::new(1, dir.path().join("data"), addresses.clone())
         };
         let [client, peer, http, kube] = <[TcpListener; 4]>::try_from(ports).expect("four");
         let (stop, stopped) = oneshot::channel::<()>();
         let reload = Arc::new(Notify::new());
         let environment = crate::Environment {
+            failover: None,
             listeners: Listeners {
                 client: net::accept(client),
                 peer: net::accept(peer),

@@ -14,7 +14,7 @@ use tonic_types::StatusExt;
 
 use crate::{
     base::clock::SystemClock,
-    config::{Addresses, Config, RaftTiming, Security, ServiceLimits},
+    config::{Addresses, Config},
     ports::net::{self, Listeners, TcpConnector},
     storage::disk::SystemDisk,
 };
@@ -49,21 +49,15 @@ impl Replica {
         }
         let addr = |n: usize| ports[n].local_addr().expect("bound").to_string();
         let config = Config {
-            node_id: 1,
-            data_dir: dir.path().into(),
-            advertise: Addresses { client: addr(0), peer: addr(1), http: addr(2), kube: addr(3) },
             initial_members: vec![(1, addr(1))],
             bootstrap: true,
-            raft: RaftTiming::default(),
-            limits: ServiceLimits::default(),
-            snapshot_log_bytes: 1 << 26,
-            history: true,
             // The replica publishes no lease of its own, so that these tests can count leases and log entries.
             server_identity: None,
-            host_name: String::new(),
-            expired_holder: Default::default(),
-            operations: Default::default(),
-            security: Security::default(),
+            ..Config::new(
+                1,
+                dir.path().into(),
+                Addresses { client: addr(0), peer: addr(1), http: addr(2), kube: addr(3) },
+            )
         };
         let (client, kube) = (addr(0), addr(3));
         let [client_port, peer_port, http_port, kube_port] = <[TcpListener; 4]>::try_from(ports).expect("four");
@@ -76,6 +70,7 @@ impl Replica {
         let (stop, stopped) = oneshot::channel::<()>();
         let (connector, clock, disk) = (std::sync::Arc::new(TcpConnector), SystemClock::shared(), SystemDisk::shared());
         let environment = crate::Environment {
+            failover: None,
             listeners,
             clients: None,
             connector,

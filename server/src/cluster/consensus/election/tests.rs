@@ -24,7 +24,7 @@ const fn ms(milliseconds: u64) -> Duration {
 }
 
 fn timing(round_trip: Duration) -> Timing {
-    let voter = |latest| Measured { is_voter: true, shortest: Some(latest), latest, needs_pauses: false };
+    let voter = |latest| Measured { is_voter: true, shortest: Some(latest), latest };
     Timing::new(RaftTiming::default(), (1..).zip([ms(0), round_trip, round_trip].map(voter)).collect())
 }
 

@@ -33,7 +33,7 @@ use crate::{
         consensus::{Consensus, RaftLeadership, Recovered, open_log},
         peer::{Node, Peers},
     },
-    config::{Addresses, Config, RaftTiming, Security, ServiceLimits},
+    config::{Addresses, Config, RaftTiming},
     ports::net::{self, Conn, Connector, TcpConnector},
     storage::{disk::SystemDisk, identity::Identity},
 };
@@ -196,25 +196,20 @@ impl Replica {
 
     fn config(&self) -> Config {
         Config {
-            node_id: self.id,
-            data_dir: self.path(),
-            advertise: Addresses { peer: self.node.peer_address.clone(), ..Addresses::default() },
-            initial_members: Vec::new(),
-            bootstrap: false,
             // The timing is wider than the default, because these tests share two cores with others.
             raft: RaftTiming {
                 heartbeat: Duration::from_millis(50),
                 election_min: Duration::from_millis(300),
                 election_max: Duration::from_millis(600),
             },
-            limits: ServiceLimits::default(),
             snapshot_log_bytes: self.snapshot_log_bytes,
             history: false,
             server_identity: None,
-            host_name: String::new(),
-            expired_holder: Default::default(),
-            operations: Default::default(),
-            security: Security::default(),
+            ..Config::new(
+                self.id,
+                self.path(),
+                Addresses { peer: self.node.peer_address.clone(), ..Addresses::default() },
+            )
         }
     }
 

@@ -38,9 +38,9 @@ async fn conflict_tells_the_raft_leader_where_the_log_of_the_follower_ends() {
     let decoded = wire::appended_from(response.clone());
     let Ok(Err(AppendError::Conflict { hint: Some(hint), .. })) = decoded else { panic!("{decoded:?}") };
     assert_eq!(hint.log_ids.last().map(|last| last.index()), Some(follower.progress().last_log_index));
-    // An empty hint would mean an empty log to openraft, but it is what replicas before 0.1.5 send.
-    let of_release = wire::appended_from(pb::AppendResponse { conflict_hint: Vec::new(), ..response });
-    assert_eq!(of_release, Ok(Err(AppendError::Conflict { log_id: beyond, hint: None })));
+    // An empty hint would mean an empty log to openraft.
+    let without_hint = wire::appended_from(pb::AppendResponse { conflict_hint: Vec::new(), ..response });
+    assert_eq!(without_hint, Ok(Err(AppendError::Conflict { log_id: beyond, hint: None })));
     cluster.stop().await;
 }
 

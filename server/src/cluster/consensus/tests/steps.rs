@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use crate::{
     cluster::consensus::{receive, snapshot::Snapshots, types::SnapshotMeta},
-    storage::disk::{Disk, Expected, NewFile, OpenedLog, SharedDisk, SystemDisk},
+    storage::disk::{Disk, EntryVisitor, Expected, NewFile, OpenedLog, SharedDisk, SystemDisk},
 };
 
 const MIB: usize = 1 << 20;
@@ -84,6 +84,10 @@ impl Disk for CountingDisk {
     }
     fn open_log(&self, dir: &Path, expected: Expected) -> anyhow::Result<OpenedLog> {
         SystemDisk.open_log(dir, expected)
+    }
+
+    fn read_log(&self, data_dir: &Path, expected: Expected, each: &mut EntryVisitor<'_>) -> anyhow::Result<()> {
+        SystemDisk.read_log(data_dir, expected, each)
     }
 }
 

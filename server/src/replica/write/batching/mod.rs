@@ -66,11 +66,11 @@ const SUSPENSION: Duration = Duration::from_secs(1);
 
 /// A read-only view of the raft leader. Most answers take a lock, so the policy asks only for those that it needs.
 pub(super) trait Observations {
-    /// Returns the time in which a quorum answers. `None`: this cluster must get its entries one by one.
-    fn pipelined_round_trip(&self) -> Option<Duration>;
+    /// Returns the time in which a quorum answers.
+    fn round_trip(&self) -> Duration;
     /// Tells whether the cluster's Bootstrap is applied.
     fn is_bootstrapped(&self) -> bool;
-    /// Tells whether the next entry would take the cluster out of the first log format.
+    /// Tells whether the next entry would raise the cluster to a version that this build serves.
     fn is_upgrade_due(&self) -> bool;
     /// Returns the number of queued commands.
     fn queued(&self) -> usize;
@@ -266,7 +266,7 @@ impl Policy {
             // More would only queue up in front of the followers.
             return None;
         }
-        let round_trip = seen.pipelined_round_trip()?;
+        let round_trip = seen.round_trip();
         if round_trip < MIN_ROUND_TRIP {
             // A second entry would only take CPU from the first.
             return None;
@@ -323,7 +323,7 @@ impl Policy {
             return None;
         }
         if seen.is_upgrade_due() {
-            // A cluster without commands and timers must leave the first format too.
+            // A cluster without commands and timers must be migrated too.
             return Some(Duration::ZERO);
         }
         // Without a timer, the lease clock may stand still.

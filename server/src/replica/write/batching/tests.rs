@@ -52,7 +52,7 @@ struct Burst {
 }
 
 struct Leader {
-    round_trip: Option<Duration>,
+    round_trip: Duration,
     is_bootstrapped: bool,
     is_upgrade_due: bool,
     queue: Vec<Burst>,
@@ -68,7 +68,7 @@ impl Leader {
 
     fn idle() -> Self {
         Self {
-            round_trip: Some(ms(0)),
+            round_trip: ms(0),
             is_bootstrapped: true,
             is_upgrade_due: false,
             queue: Vec::new(),
@@ -84,7 +84,7 @@ impl Leader {
 }
 
 impl Observations for Leader {
-    fn pipelined_round_trip(&self) -> Option<Duration> {
+    fn round_trip(&self) -> Duration {
         self.round_trip
     }
 
@@ -132,7 +132,7 @@ fn slow_entries_have_fewer_writes_and_fast_ones_more_again() {
 fn few_small_entries_begin_without_a_timer_where_the_network_is_the_wait() {
     let at_once = |round_trip_us, load| {
         let mut policy = open_policy();
-        let leader = Leader { round_trip: Some(Duration::from_micros(round_trip_us)), ..Leader::with(Kind::Urgent, 1) };
+        let leader = Leader { round_trip: Duration::from_micros(round_trip_us), ..Leader::with(Kind::Urgent, 1) };
         while let Step::Propose { .. } = policy.next(&leader, at(ms(0))) {
             policy.on_proposed(load, at(ms(0)));
         }
@@ -147,7 +147,7 @@ fn few_small_entries_begin_without_a_timer_where_the_network_is_the_wait() {
 fn entries_in_flight_leave_room_for_renewals_last() {
     let mut policy = open_policy();
     let now = at(ms(0));
-    let far = Leader { round_trip: Some(ms(30)), ..Leader::idle() };
+    let far = Leader { round_trip: ms(30), ..Leader::idle() };
     policy.on_proposed(Load { commands: 4_000, ordinary: 4_000, bytes: 1 }, now);
     assert_eq!((policy.next(&Leader::idle(), now), policy.max_ordinary()), (FULL, 96));
     policy.on_proposed(Load { bytes: MAX_ENTRY_BYTES, ..ONE }, now);
@@ -229,7 +229,7 @@ struct Model {
 impl Model {
     fn new(seed: u64) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed);
-        let round_trip = [None, Some(0), Some(1), Some(5), Some(80)].choose(&mut rng).unwrap().map(ms);
+        let round_trip = ms(*[0, 1, 5, 80].choose(&mut rng).unwrap());
         Self {
             seed,
             policy: Policy::new(),
@@ -250,7 +250,7 @@ impl Model {
     }
 
     fn pace(&self) -> Overlap {
-        Overlap::for_round_trip(self.leader.round_trip.unwrap_or_default())
+        Overlap::for_round_trip(self.leader.round_trip)
     }
 
     /// Follows the policy until it waits.
@@ -314,14 +314,14 @@ impl Model {
 
     fn propose(&mut self, load: Load) {
         let seed = self.seed;
-        let may_pipeline = self.leader.is_bootstrapped && self.leader.round_trip >= Some(MIN_ROUND_TRIP);
+        let may_pipeline = self.leader.is_bootstrapped && self.leader.round_trip >= MIN_ROUND_TRIP;
         let most = if may_pipeline { self.pace().most.clamp(LIGHT_ENTRIES, MAX_UNDER_WAY) } else { 1 };
         assert!(self.in_flight.len() < most, "seed {seed}: too many entries");
         assert!(self.total(|load| load.bytes) < MAX_BYTES_IN_FLIGHT, "seed {seed}: too many bytes");
         assert!(self.total(|load| load.ordinary) + load.ordinary <= MAX_ENTRY_COMMANDS, "seed {seed}: too many writes");
         assert!(self.now >= self.resume_at, "seed {seed}: no backoff");
 
-        let took = self.leader.round_trip.unwrap_or_default() + ms(*[1, 1, 1, 3, 60].choose(&mut self.rng).unwrap());
+        let took = self.leader.round_trip + ms(*[1, 1, 1, 3, 60].choose(&mut self.rng).unwrap());
         let mut entry = committed(load, took);
         if self.rng.random_bool(0.03) {
             entry = Completion { committed: false, answered: 0, ..entry };
@@ -341,7 +341,7 @@ impl Model {
             self.leader.timer = left.map(|left| Timer { deadline: applied.after(left), applied });
             self.leader.is_bootstrapped = true;
         }
-        self.policy.on_completed(entry, self.leader.round_trip.unwrap_or_default(), self.leader.queued());
+        self.policy.on_completed(entry, self.leader.round_trip, self.leader.queued());
         self.drive();
     }
 

@@ -19,7 +19,7 @@ use crate::{
         members::Members,
         peer::Peers,
     },
-    config::{Addresses, Config, RaftTiming, Security, ServiceLimits},
+    config::{Addresses, Config, RaftTiming},
     ports::net::{self, TcpConnector},
     replica::{
         applied::{self, AppliedState},
@@ -74,9 +74,6 @@ impl Replica {
 
     pub(super) async fn start(&mut self) {
         let config = Config {
-            node_id: self.id,
-            data_dir: self.dir.path().into(),
-            advertise: Addresses { peer: self.addr.clone(), ..Addresses::default() },
             initial_members: self.initial_members.clone(),
             bootstrap: self.bootstrap,
             // The timing is wider than the default, because these tests share their cores with others.
@@ -85,14 +82,14 @@ impl Replica {
                 election_min: Duration::from_millis(300),
                 election_max: Duration::from_millis(600),
             },
-            limits: ServiceLimits::default(),
             snapshot_log_bytes: 1 << 30,
             history: false,
             server_identity: None,
-            host_name: String::new(),
-            expired_holder: Default::default(),
-            operations: Default::default(),
-            security: Security::default(),
+            ..Config::new(
+                self.id,
+                self.dir.path().into(),
+                Addresses { peer: self.addr.clone(), ..Addresses::default() },
+            )
         };
         let fresh = Uuid::from_u64_pair(self.id, self.wiped);
         let identity = Identity::open(SystemDisk::shared(), &config.data_dir, self.id, fresh).unwrap();
