@@ -379,13 +379,6 @@ mod tests {
         }
     }
 
-    /// Our releases accept this, although YAML 1.2 does not. Cargo.toml pins saphyr-parser to keep it.
-    #[test]
-    fn quoted_list_item_can_continue_without_indentation() {
-        let Value::List(items) = read("- \"one\ntwo\"\n") else { panic!("it is a list") };
-        assert_eq!(items[0].value, Value::Text("one two".into()));
-    }
-
     #[test]
     fn merge_keys_fill_in_what_is_not_written_out() {
         let merged = read("a: &a {x: 1, y1: 1}\nb: &b {x: 2, z: 2}\nc:\n  <<: [*a, *b]\n  y1: 3\n");

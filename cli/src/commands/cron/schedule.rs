@@ -172,7 +172,8 @@ fn rule(words: &[&str]) -> Result<Rule, String> {
 }
 
 fn every(text: &str) -> Result<Rule, String> {
-    let period = parse_duration(text).map_err(|why| format!("the @every interval is invalid: {why}"))?;
+    let period = parse_duration(text).or_else(|why| spelling::sum_of_terms(text).ok_or(why));
+    let period = period.map_err(|why| format!("the @every interval is invalid: {why}"))?;
     let seconds = i64::try_from(period.as_secs()).ok().filter(|seconds| (1..=MAX_PERIOD).contains(seconds));
     let whole = seconds.filter(|_| period.subsec_nanos() == 0);
     whole.map(Rule::Every).ok_or_else(|| "the @every interval must be whole seconds, from 1s to 366d".to_owned())
@@ -191,12 +192,12 @@ fn parse(words: &[&str], needs_both_days: bool) -> Result<Cron, String> {
 fn read_each(words: &[&str]) -> Result<Vec<String>, String> {
     let six = if words.len() == 6 { ". With six fields, the first is seconds" } else { "" };
     let read = |(at, word): (usize, &&str)| {
-        let check = |word: &str| {
-            let mut alone = ["*"; FIELDS.len()];
-            alone[at] = word;
-            parse(&alone, false).map(|_| word.to_owned())
-        };
         let field @ Field { name, values, .. } = &FIELDS[at];
+        let check = |word: &str| {
+            let (mut alone, word) = (["*"; FIELDS.len()], field.explicit(word));
+            alone[at] = &word;
+            parse(&alone, false).map(|_| word)
+        };
         let read = check(word).or_else(|_| check(&field.respell(word)));
         read.map_err(|why| format!("the {name} field {word:?} is invalid: {why}. It accepts {values}{six}"))
     };
@@ -239,6 +240,7 @@ impl CronDateTime for Local {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::cron::plan;
 
     fn at(time: &str) -> Timestamp {
         format!("{time}Z").parse().unwrap()
@@ -266,8 +268,6 @@ mod tests {
             ("0 9 * * 5-7", "01-01T09:00 01-02T09:00 01-03T09:00 01-08T09:00"),
             ("0 9 * * sat-sun", "01-02T09:00 01-03T09:00 01-09T09:00"),
             ("0 9 * * 0-7", "01-01T09:00 01-02T09:00 01-03T09:00 01-04T09:00"),
-            // A step from a weekday runs up to 7, which is Sunday. Cargo.toml pins croner to keep this.
-            ("0 9 * * 5/2", "01-01T09:00 01-03T09:00 01-08T09:00"),
             ("0 9 13 * fri", "01-01T09:00 01-08T09:00 01-13T09:00 01-15T09:00"),
             ("0 9 1-31/2 * fri", "01-01T09:00 01-03T09:00 01-05T09:00 01-07T09:00 01-08T09:00"),
             ("0 9 */2 * fri", "01-01T09:00 01-15T09:00 01-29T09:00"),
@@ -297,6 +297,38 @@ mod tests {
         assert_runs(&Schedule::parse("0 0 29 2 *", None).unwrap(), "2096-03-01T00:00 2104-02-29T00:00");
     }
 
+    /// Jobs store the text of their schedules, so no update of croner or jiff may change these.
+    #[test]
+    fn stored_schedules_keep_their_text_and_meaning() {
+        for (text, times) in [
+            ("0 9 * * 5/2", "01-01T09:00 01-03T09:00 01-08T09:00"),
+            ("0 9 * * Friday/2", "01-01T09:00 01-03T09:00 01-08T09:00"),
+            ("0 9 * * 2,mon/3", "01-03T09:00 01-04T09:00 01-05T09:00 01-07T09:00 01-10T09:00"),
+            ("0 9 * * 7/2", "01-03T09:00 01-10T09:00"),
+            ("0 9 * * sun/2", "01-02T09:00 01-03T09:00 01-05T09:00 01-07T09:00 01-09T09:00"),
+            ("0 9 * * /3", "01-02T09:00 01-03T09:00 01-06T09:00 01-09T09:00"),
+            ("0 9 3-9 * +5/2", "01-03T09:00 01-08T09:00 02-05T09:00"),
+            ("0 9 * * 5/2#2", "01-08T09:00 01-10T09:00 02-12T09:00"),
+            ("0 9 * * 5/2#L", "01-29T09:00 01-31T09:00 02-26T09:00"),
+            ("0 9 * * 5#2L", "01-29T09:00 02-26T09:00"),
+            ("0 9 * * frill", "01-29T09:00 02-26T09:00"),
+            ("@every 1.5d", "01-02T00:00 01-03T12:00"),
+            ("@every 0,5 days", "01-01T12:00 01-02T00:00"),
+            ("@every .5H", "01-01T00:30 01-01T01:00"),
+            ("@every 30.s 1m", "01-01T00:01:30 01-01T00:03"),
+        ] {
+            let schedule = Schedule::parse(text, None).unwrap();
+            assert_eq!(schedule.text, text);
+            assert_runs(&schedule, &format!("2027-01-01T00:00 2027-{}", times.replace(' ', " 2027-")));
+        }
+    }
+
+    #[test]
+    fn hashes_of_jitter_and_schedules_never_change() {
+        assert_eq!(plan::hash("default/report"), 13_481_088_833_191_710_301);
+        assert_eq!(plan::digest(&["0 9 * * 5/2".into(), "@every 1.5d".into()], "UTC"), 25_960_648);
+    }
+
     #[test]
     fn wrong_schedule_is_refused_by_its_field() {
         for (text, named) in [
@@ -319,6 +351,9 @@ mod tests {
             ("@often", "not one of @yearly"),
             ("@daily 0 * * *", "not one of @yearly"),
             ("@every", "the @every interval"),
+            ("@every 1M", "minutes or months"),
+            ("@every 1,000s", "thousands or decimals"),
+            ("@every 1m 30", "the @every interval"),
             ("@every 0s", "whole seconds"),
             ("@every 1.5s", "whole seconds"),
             ("TZ=Berlin @daily", "the time zone \"Berlin\""),

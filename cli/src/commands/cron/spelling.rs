@@ -1,4 +1,9 @@
-//! Schedules as people write them: spellings that croner does not read, and those that seldom mean what was meant.
+//! Schedules as people write them: spellings that croner and jiff read differently or not at all, and those that
+//! seldom mean what was meant.
+
+use std::time::Duration;
+
+use crate::base::text::parse_duration;
 
 const DAYS: &[&str] = &["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
 const MONTHS: &[&str] = &[
@@ -38,6 +43,12 @@ pub(super) const FIELDS: [Field; 6] = [
 ];
 
 impl Field {
+    /// Spells out the days of the week that stored schedules may have, and that croner would read differently.
+    pub(super) fn explicit(&self, word: &str) -> String {
+        let items = word.split(',').map(|item| if self.names == DAYS { explicit_weekdays(item) } else { item.into() });
+        items.collect::<Vec<_>>().join(",")
+    }
+
     /// Writes names as numbers, and ranges that wrap as lists. What is not understood stays as it is.
     pub(super) fn respell(&self, word: &str) -> String {
         let items = word.split(',').map(|item| self.respell_item(item).unwrap_or_else(|| item.to_owned()));
@@ -76,6 +87,38 @@ impl Field {
             )
         })
     }
+}
+
+fn explicit_weekdays(item: &str) -> String {
+    let (days, mut which) = item.split_at(item.find(['#', 'L', 'l']).unwrap_or(item.len()));
+    // `5#2L` and `5LL` mean the last Friday.
+    if !days.is_empty() && which.ends_with(['L', 'l']) && which.chars().all(|c| "#Ll0123456789".contains(c)) {
+        which = "#L";
+    }
+    match days.split_once('/') {
+        // A step from one day runs up to 7, so `5/2` includes Sunday.
+        Some((from, step)) if from.ends_with(char::is_alphanumeric) && !from.contains('-') => {
+            format!("{from}-7/{step}{which}")
+        }
+        _ => format!("{days}{which}"),
+    }
+}
+
+/// Reads the intervals that stored schedules may have, and that jiff rejects: `1.5d`, `.5h`, `30s 1m`.
+pub(super) fn sum_of_terms(mut text: &str) -> Option<Duration> {
+    let mut ms = 0.0;
+    while !text.is_empty() {
+        let (number, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && !matches!(c, '.' | ','))?);
+        let (unit, rest) =
+            rest.split_at(rest.find(|c: char| !c.is_ascii_alphabetic() && c != ' ').unwrap_or(rest.len()));
+        if number.contains(',') {
+            parse_duration(&format!("{number}s")).ok()?;
+        }
+        let unit = parse_duration(&format!("1{unit}")).ok().filter(|unit| !unit.is_zero())?;
+        ms += number.replace(',', ".").parse::<f64>().ok()? * unit.as_secs_f64() * 1e3;
+        text = rest;
+    }
+    Duration::try_from_secs_f64(ms.round() / 1e3).ok()
 }
 
 /// Returns the warnings about the five or six fields of a valid schedule.
