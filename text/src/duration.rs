@@ -2,86 +2,51 @@
 
 use std::time::Duration;
 
+use jiff::{SpanRelativeTo, fmt::friendly::SpanParser};
+
 use crate::look_alike;
 
-/// The units with their microseconds and their spellings. Case does not matter.
-const UNITS: [(u64, &[&str]); 6] = [
-    (1_000, &["ms", "msec", "msecs", "millisecond", "milliseconds"]),
-    (1_000_000, &["s", "sec", "secs", "second", "seconds"]),
-    (60_000_000, &["m", "min", "mins", "minute", "minutes"]),
-    (3_600_000_000, &["h", "hr", "hrs", "hour", "hours"]),
-    (86_400_000_000, &["d", "day", "days"]),
-    (604_800_000_000, &["w", "week", "weeks"]),
-];
-/// The number of decimals that count. Further ones are less than a microsecond in every unit.
-const MAX_DECIMALS: usize = 18;
 /// The number of characters of a wrong text that an error quotes.
 const MAX_QUOTED_CHARS: usize = 60;
 
-/// Parses a duration such as `15s`, `500ms`, `1m30s`, `1.5h`, `2d` or `1 min 30 s`, to the microsecond. A number other
-/// than 0 needs a unit, because seconds and milliseconds are easily confused. `sdk-tests/durations.json` has the
-/// grammar.
+/// Parses a duration such as `15s`, `500ms`, `1m30s`, `1.5h`, `2d` or `1 min 30 s`, to the microsecond. The grammar is
+/// jiff's "friendly" format in any case, without signs, `HH:MM:SS`, months and years. A number other than 0 needs a
+/// unit, because seconds and milliseconds are easily confused.
 ///
 /// # Errors
 /// A sentence that says what is wrong, and how to write a duration.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let quoted: String = text.chars().take(MAX_QUOTED_CHARS).collect();
-    let wrong = |cause: Option<String>| {
-        let cause = cause.or_else(|| Some(format!("it has {}", look_alike::first(text, |c| !c.is_whitespace())?)));
-        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-        format!("{quoted:?} is not a duration such as 15s, 500ms, 1m30s, 2h or 1d{cause}")
+    let wrong = |cause: &str| format!("{quoted:?} is not a duration such as 15s, 500ms, 1m30s, 2h or 1d: {cause}");
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    if text == "0" {
+        return Ok(Duration::ZERO);
+    }
+    if text.len() <= MAX_QUOTED_CHARS
+        && text.parse::<f64>().is_ok()
+        && text.chars().all(|c| matches!(c, '0'..='9' | '.'))
+    {
+        return Err(format!("{quoted:?} has no unit: write {text}s or {text}ms"));
+    }
+    if text.split(',').skip(1).any(|after| after.bytes().take_while(u8::is_ascii_digit).count() == 3) {
+        return Err(wrong("a comma before three digits may mark thousands or decimals; drop it, or use a point"));
+    }
+    if text.split(|c: char| !c.is_ascii_alphabetic()).any(|unit| unit == "M") {
+        return Err(wrong("M may mean minutes or months; write m for minutes"));
+    }
+    // `--since 03:12:00` is a time of day, and `--since +5m` does not mean five minutes ago.
+    let span = SpanParser::new().parse_span(text.to_ascii_lowercase()).ok().filter(|_| !text.contains([':', '+']));
+    let signed = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
+    let Some(exact) = signed.and_then(|signed| Duration::try_from(signed).ok()) else {
+        return Err(match look_alike::first(&text, |_| true) {
+            Some(found) => wrong(&format!("it has {found}")),
+            None if text.split(|c: char| !c.is_ascii_digit()).any(|digits| digits.len() > 11) => {
+                wrong("it is too long")
+            }
+            None => wrong("put larger units first, and use a fraction such as 0.5 only in a last unit of up to hours"),
+        });
     };
-    let (mut rest, mut micros) = (text.trim(), 0_u128);
-    match rest {
-        "" => return Err(wrong(None)),
-        "0" => return Ok(Duration::ZERO),
-        _ if rest.len() <= MAX_QUOTED_CHARS && rest.parse::<f64>().is_ok() && rest.chars().all(is_of_number) => {
-            return Err(format!("{quoted:?} has no unit: write {rest}s or {rest}ms"));
-        }
-        _ => {}
-    }
-    while !rest.is_empty() {
-        let (number, after) = split(rest, is_of_number);
-        let (unit, after) = split(after.trim_start(), |c| c.is_ascii_alphabetic());
-        micros = micros.saturating_add(term(number, unit).map_err(wrong)?);
-        rest = after.trim_start();
-    }
-    let seconds = u64::try_from(micros / 1_000_000).map_err(|_| wrong(Some("it is too long".to_owned())))?;
-    Ok(Duration::from_secs(seconds) + Duration::from_micros((micros % 1_000_000) as u64))
-}
-
-fn is_of_number(c: char) -> bool {
-    c.is_ascii_digit() || matches!(c, '.' | ',')
-}
-
-/// Splits off the characters at the beginning that pass a test.
-fn split(text: &str, belongs: fn(char) -> bool) -> (&str, &str) {
-    text.split_at(text.find(|c| !belongs(c)).unwrap_or(text.len()))
-}
-
-/// Returns the microseconds of one number with its unit. An error has the cause, if there is one worth naming.
-fn term(number: &str, unit: &str) -> Result<u128, Option<String>> {
-    let (whole, decimals) = number.split_once(['.', ',']).unwrap_or((number, ""));
-    let has_comma = number.contains(',');
-    let lacks_digits =
-        if has_comma { whole.is_empty() || decimals.is_empty() } else { whole.is_empty() && decimals.is_empty() };
-    if lacks_digits || decimals.contains(['.', ',']) {
-        return Err(None);
-    }
-    if has_comma && decimals.len() == 3 {
-        return Err(Some("a comma before three digits may mark thousands or decimals; drop it, or use a point".into()));
-    }
-    if unit == "M" {
-        return Err(Some("M may mean minutes or months; write m for minutes".into()));
-    }
-    let is_it = |(_, names): &&(u64, &[&str])| names.iter().any(|name| name.eq_ignore_ascii_case(unit));
-    let unit = u128::from(UNITS.iter().find(is_it).ok_or(None)?.0);
-    let value = |digits: &str| {
-        digits.bytes().fold(0_u128, |value, digit| value.saturating_mul(10).saturating_add(u128::from(digit - b'0')))
-    };
-    let decimals = &decimals[..decimals.len().min(MAX_DECIMALS)];
-    let scale = decimals.bytes().fold(1_u128, |scale, _| scale * 10);
-    Ok(value(whole).saturating_mul(unit).saturating_add((value(decimals) * unit + scale / 2) / scale))
+    Ok(Duration::from_secs(exact.as_secs()) + Duration::from_micros((u64::from(exact.subsec_nanos()) + 500) / 1_000))
 }
 
 /// Returns a time span as kubectl shows ages: with two units at most, and only one once the second tells little.
@@ -131,6 +96,15 @@ mod tests {
                 _ => "such as 15s",
             };
             assert!(error.contains(says), "{case}: {error}");
+        }
+    }
+
+    /// The shared vectors omit these, because Python's SDK reads them differently.
+    #[test]
+    fn spellings_are_those_of_jiff() {
+        assert_eq!(["250us", "1ms, 5µs"].map(parse), [250, 1_005].map(|us| Ok(Duration::from_micros(us))));
+        for text in [".5s", "5.s", "30s1m", "1s1s", "1.5d", "1.5h30m"] {
+            assert!(parse(text).unwrap_err().contains("put larger units first"), "{text}");
         }
     }
 

@@ -1,5 +1,6 @@
 //! Text as people write and read it, in the same way for all parts of Tenure.
 
+#[cfg(feature = "duration")]
 pub mod duration;
 pub mod escape;
 pub mod file;
