@@ -20,8 +20,8 @@ pub(crate) fn read(text: &[u8]) -> Result<Value, String> {
     if text.len() > MAX_BYTES {
         return Err(format!("yaml: the document has more than {MAX_BYTES} bytes; send JSON instead"));
     }
-    let text = std::str::from_utf8(text).map_err(|error| format!("yaml: {error}"))?;
-    let first = Documents::new(text, 1, RULES).next().transpose();
+    let text = tenure_text::file::decode(text).map_err(|error| format!("yaml: {error}"))?;
+    let first = Documents::new(&text, 1, RULES).next().transpose();
     Ok(first.map_err(|error| format!("yaml: line {}: {}", error.line, error.message))?.into())
 }
 
@@ -37,6 +37,7 @@ mod tests {
         let expected = json!({"a": {"b": true, "c": 31}, "d": {"5": "2026-01-01", "b": true, "c": 31}});
         assert_eq!(read(text.as_bytes()), Ok(expected));
         assert_eq!(read(b""), Ok(Value::Null));
+        assert_eq!(read("\u{feff}a: 1\r\n".as_bytes()), Ok(json!({"a": 1})));
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! Text files as any editor or shell saves them: in UTF-8, UTF-16 or UTF-32, with byte order marks and any line ends.
+//! Text files: UTF-8 with or without a byte order mark, or UTF-16 with one, and with any line ends.
 //!
-//! Other encodings cannot be told apart, so they are never guessed. No error quotes the file, which may hold a secret.
+//! No encoding is guessed. No error quotes the file, which may hold a secret.
 
 use std::{
     borrow::Cow,
@@ -15,27 +15,27 @@ pub const MAX_BYTES: u64 = 64 << 20;
 
 const MARK: char = '\u{feff}';
 
-/// The first place at which a file is not text.
+/// The first place at which a file cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NotText {
+pub struct Malformed {
     /// The line, counted from 1.
     pub line: usize,
-    /// A sentence that names the column and the cause, and says what to do.
+    /// A sentence that names the cause, and says what to do.
     pub message: String,
 }
 
-impl fmt::Display for NotText {
+impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}: {}", self.line, self.message)
     }
 }
 
-impl std::error::Error for NotText {}
+impl std::error::Error for Malformed {}
 
 /// Reads a text file of up to [`MAX_BYTES`], as [`decode`] does.
 ///
 /// # Errors
-/// The file cannot be read, is too large, or is not text. In the last case the error wraps a [`NotText`].
+/// The file cannot be read, is too large, or is not text. In the last case the error wraps a [`Malformed`].
 pub fn read(path: &Path) -> io::Result<String> {
     decode(&bytes(path)?).map(Cow::into_owned).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
@@ -64,119 +64,114 @@ pub fn at_most(source: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
 /// line, because files that are joined keep theirs.
 ///
 /// # Errors
-/// The bytes are not text in an encoding of Unicode.
-pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
-    let (text, fault) = characters(bytes);
-    let text = tidy(text);
-    let at = |before: &str, cause: &str| {
-        let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-        let message = format!("the file is not {cause} in column {column}: save it as UTF-8");
-        Err(NotText { line: before.matches('\n').count() + 1, message })
-    };
-    match (text.find('\0'), fault) {
-        (Some(zero), _) => at(&text[..zero], "text, or a part of it has another encoding; it has a zero byte"),
-        (None, Some(cause)) => at(&text, &cause),
-        (None, None) => Ok(text),
-    }
-}
-
-/// The text up to the first fault, and the description of that.
-type Decoded<'a> = (Cow<'a, str>, Option<String>);
-
-fn characters(bytes: &[u8]) -> Decoded<'_> {
-    // Text without a mark gives its encoding away by the zeros of its first character, as long as that is ASCII.
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [1..=0x7f, 0, 0, 0, ..] => utf32(bytes, u32::from_le_bytes),
-        [0, 0, 0xfe, 0xff, ..] | [0, 0, 0, 1..=0x7f, ..] => utf32(bytes, u32::from_be_bytes),
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
-        _ => bytes.utf8_chunks().next().map_or_else(Default::default, |chunk| {
-            let fault = chunk.invalid().first().map(|byte| format!("UTF-8 text; it has the byte 0x{byte:02X}"));
-            (chunk.valid().into(), fault)
-        }),
-    }
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Decoded<'static> {
-    let (units, rest) = bytes.as_chunks();
-    collect(char::decode_utf16(units.iter().copied().map(unit)).map(Result::ok), rest, "UTF-16")
-}
-
-fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Decoded<'static> {
-    let (units, rest) = bytes.as_chunks();
-    collect(units.iter().copied().map(unit).map(char::from_u32), rest, "UTF-32")
-}
-
-/// Collects characters up to the first that is none. `rest` has the bytes after the last whole unit.
-fn collect(characters: impl Iterator<Item = Option<char>>, rest: &[u8], encoding: &str) -> Decoded<'static> {
-    let mut is_whole = rest.is_empty();
-    let text = characters.inspect(|c| is_whole &= c.is_some()).map_while(|c| c).collect();
-    (text, (!is_whole).then(|| format!("valid {encoding}, despite how it starts; it has an invalid character")))
-}
-
-fn tidy(mut text: Cow<'_, str>) -> Cow<'_, str> {
-    // `copy a + b` of Windows ends a file with Ctrl-Z.
-    if text.ends_with('\u{1a}') {
-        text = text.trim_end_matches('\u{1a}').to_owned().into();
-    }
-    if text.contains('\r') {
+/// The bytes are neither UTF-8 nor UTF-16 with a byte order mark.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Malformed> {
+    let (mut text, encoding, is_invalid) = encoding_rs::UTF_8.decode(bytes);
+    if text.contains('\r') || text.contains(MARK) {
         // A file that was converted twice has two returns before each line feed.
-        text = text.replace("\r\r\n", "\n").replace("\r\n", "\n").replace('\r', "\n").into();
+        let lines = text.replace("\r\r\n", "\n").replace("\r\n", "\n").replace('\r', "\n");
+        text = lines.split_inclusive('\n').map(|line| line.trim_start_matches(MARK)).collect();
     }
-    if text.contains(MARK) {
-        text = text.split_inclusive('\n').map(|line| line.trim_start_matches(MARK)).collect();
-    }
-    text
+    // UTF-32, and UTF-16 without a mark, decode without an error, but to text with zeros.
+    let invalid = || is_invalid.then(|| text.find(char::REPLACEMENT_CHARACTER)).flatten();
+    let zero = text.find('\0').map(|at| (at, "a zero byte"));
+    let Some((at, cause)) = zero.or_else(|| Some((invalid()?, "an invalid byte"))) else { return Ok(text) };
+    let column = text[..at].chars().rev().take_while(|c| *c != '\n').count() + 1;
+    let message =
+        format!("the file is not {} text; it has {cause} in column {column}: save it as UTF-8", encoding.name());
+    Err(Malformed { line: text[..at].matches('\n').count() + 1, message })
 }
 
-/// Returns the text of a file without any byte order mark, and with U+FFFD for what is not UTF-8. It is for formats
-/// whose content is ASCII, and whose comments nobody reads.
-#[must_use]
-pub fn text(bytes: &[u8]) -> String {
-    let text = match characters(bytes) {
-        (_, Some(_)) if !bytes.iter().take(4).any(|byte| *byte == 0) => String::from_utf8_lossy(bytes),
-        (text, _) => text,
-    };
-    tidy(text).replace(MARK, "")
-}
-
-/// Returns the text of a PEM file without indentation, and with a line break between files that were joined without one.
+/// Returns the text of a PEM file without indentation, and with a line break between files that were joined.
 ///
-/// Parsers of PEM skip a section whose first line does not begin with its mark. A bundle would so lose an authority or
-/// a revocation list without a word.
-#[must_use]
-pub fn tidy_pem(bytes: &[u8]) -> String {
-    let text = text(bytes);
-    let tidy_line = |line: &str| match line.trim() {
-        end if end.starts_with("-----END ") => end.replace("-----BEGIN ", "\n-----BEGIN ") + "\n",
-        line => format!("{line}\n"),
-    };
-    text.split(['\n', '\r']).map(tidy_line).collect()
+/// PEM parsers take a section with a damaged first line for a comment, so a bundle would silently lose a CA or a
+/// revocation list. They find every section of the text that this returns.
+///
+/// # Errors
+/// The bytes are not text, or the BEGIN and END lines are not in pairs.
+pub fn tidy_pem(bytes: &[u8]) -> Result<String, Malformed> {
+    let text = decode(bytes)?;
+    let wrong = |line, message: &str| Err(Malformed { line, message: message.to_owned() });
+    let unended = |line| wrong(line, "a BEGIN line has no matching END line");
+    // The number and the label of the BEGIN line of the present section.
+    let (mut tidy, mut section) = (String::new(), None);
+    for (line, number) in text.lines().map(str::trim).zip(1..) {
+        // A file in another encoding that is appended to UTF-16 decodes without an error. Its dashes become these.
+        if line.contains(['\u{2d2d}', '\u{2d00}']) {
+            return wrong(
+                number,
+                "the file continues in another encoding: save its parts as UTF-8, and join them again",
+            );
+        }
+        let joint = line.find("-----BEGIN ").filter(|_| line.starts_with("-----END "));
+        let (first, second) = line.split_at(joint.unwrap_or(0));
+        for part in [first, second].into_iter().filter(|part| !part.is_empty()) {
+            section = match (section, part.strip_prefix("-----BEGIN "), part.strip_prefix("-----END ")) {
+                (None, Some(label), _) => Some((number, label)),
+                (Some((_, label)), _, Some(end)) if end.starts_with(label) => None,
+                (Some((begin, _)), ..) if resembles_boundary(part) => return unended(begin),
+                (None, ..) if resembles_boundary(part) => {
+                    return wrong(number, "a BEGIN line is damaged or missing: repair it, or start comments with #");
+                }
+                _ => section,
+            };
+            tidy.extend([part, "\n"]);
+        }
+    }
+    section.map_or(Ok(tidy), |(begin, _)| unended(begin))
+}
+
+/// Tells whether a line is a BEGIN or END line, even if it is quoted or its dashes were changed.
+fn resembles_boundary(line: &str) -> bool {
+    let words = line.trim_start_matches(|c: char| !c.is_alphanumeric());
+    let first = words.split_once(char::is_whitespace).filter(|_| words.len() < line.len());
+    !line.starts_with('#')
+        && (line.contains("-----BEGIN") || line.contains("-----END") || matches!(first, Some(("BEGIN" | "END", _))))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const CLEAN: &str = "kind: Lease\nname: é😀\n";
+    const CLEAN: &str = "kind: Lease\nname: é😀\u{fffd}\n";
+    const PEM: &str = "-----BEGIN X509 CRL-----\n+END\n-----END X509 CRL-----\n";
+
+    fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
+    }
+
+    fn utf32(text: &str, unit: fn(u32) -> [u8; 4]) -> Vec<u8> {
+        text.chars().map(u32::from).flat_map(unit).collect()
+    }
 
     #[test]
-    fn every_encoding_and_line_end_gives_the_same_text() {
-        for (mark, end) in [("", "\n"), ("", "\r\n"), ("\u{feff}", "\r\n"), ("\u{feff}", "\r"), ("", "\r\r\n")] {
-            let saved = format!("{mark}{}", CLEAN.replace('\n', end));
-            let files: [Vec<u8>; 6] = [
-                saved.clone().into(),
-                format!("{saved}\u{1a}").into(),
-                saved.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-                saved.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-                saved.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(),
-                saved.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(),
-            ];
-            for file in files {
-                assert_eq!((decode(&file).as_deref(), text(&file).as_str()), (Ok(CLEAN), CLEAN), "{file:?}");
+    fn utf_8_and_marked_utf_16_give_the_same_text_with_any_line_end() {
+        for end in ["\n", "\r\n", "\r", "\r\r\n"] {
+            let plain = CLEAN.replace('\n', end);
+            let marked = format!("{MARK}{plain}");
+            for file in
+                [utf16(&marked, u16::to_le_bytes), utf16(&marked, u16::to_be_bytes), marked.into(), plain.into()]
+            {
+                assert_eq!(decode(&file).as_deref(), Ok(CLEAN), "{file:?}");
             }
         }
         assert_eq!(decode(b"").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn utf_32_and_unmarked_utf_16_are_rejected() {
+        let marked = format!("{MARK}a: 1\n");
+        for file in [
+            utf16("a: 1\n", u16::to_le_bytes),
+            utf16("a: 1\n", u16::to_be_bytes),
+            utf32("a: 1\n", u32::to_le_bytes),
+            utf32("a: 1\n", u32::to_be_bytes),
+            utf32(&marked, u32::to_le_bytes),
+            utf32(&marked, u32::to_be_bytes),
+        ] {
+            let error = decode(&file).unwrap_err().to_string();
+            assert!(error.starts_with("line 1: ") && error.ends_with("save it as UTF-8"), "{file:?}: {error}");
+        }
     }
 
     #[test]
@@ -186,16 +181,54 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_refused_with_its_place() {
+    fn invalid_byte_is_rejected_with_its_place() {
         let wrong = |bytes: &[u8]| decode(bytes).unwrap_err().to_string();
         assert_eq!(
             wrong(b"a: 1\r\nb: K\xf6ln\r\n"),
-            "line 2: the file is not UTF-8 text; it has the byte 0xF6 in column 5: save it as UTF-8"
+            "line 2: the file is not UTF-8 text; it has an invalid byte in column 5: save it as UTF-8"
         );
-        assert!(wrong(b"a = 1\nb\0 \0").starts_with("line 2: the file is not text, or a part of it has another"));
-        assert!(wrong(b"\xff\xfea").contains("not valid UTF-16"));
-        assert!(wrong(b"\xff\xfe\n\0\x00\xd8").starts_with("line 2: the file is not valid UTF-16"));
-        assert_eq!(text(b"# K\xf6ln\r\nrest"), "# K\u{fffd}ln\nrest");
+        assert!(wrong(b"a = 1\nb\0 \0").starts_with("line 2: the file is not UTF-8 text; it has a zero byte"));
+        assert!(wrong(b"\xff\xfea").contains("not UTF-16LE text"));
+        assert!(wrong(b"\xff\xfe\n\0\x00\xd8").starts_with("line 2: the file is not UTF-16LE text"));
+    }
+
+    #[test]
+    fn joined_pem_files_keep_all_sections() {
+        for joint in
+            ["", "\u{feff}", "\r\n\u{feff}", "\n  ", "\nSubject: CN=FRONT-END CA\n", "\n# -----END X509 CRL-----\n"]
+        {
+            let tidy = tidy_pem(format!("{}{joint}{PEM}", PEM.trim_end()).as_bytes()).unwrap();
+            assert_eq!(tidy.lines().filter(|line| *line == "-----BEGIN X509 CRL-----").count(), 2, "{joint:?}");
+        }
+    }
+
+    #[test]
+    fn damaged_pem_section_is_rejected_with_its_line() {
+        for (second, line) in [
+            (PEM.replace("-----BEGIN X509 CRL-----\n", ""), 5),
+            (PEM.replace("-----END X509 CRL-----\n", ""), 4),
+            (PEM.replace("END X509 CRL", "END CERTIFICATE"), 4),
+            (PEM.replace("-----BEGIN", "----BEGIN"), 4),
+            (PEM.replace("-----", "\u{2014}\u{2013}"), 4),
+            (PEM.replace(' ', "\u{a0}"), 4),
+            (PEM.replace('\n', " ") + "\n", 4),
+            (format!("crl: {PEM}"), 4),
+            (format!("# no line break{PEM}"), 6),
+        ] {
+            for after in ["", PEM] {
+                assert_eq!(tidy_pem(format!("{PEM}{second}{after}").as_bytes()).unwrap_err().line, line, "{second}");
+            }
+        }
+    }
+
+    #[test]
+    fn pem_files_that_are_joined_in_different_encodings_are_rejected() {
+        let marked = format!("{MARK}{PEM}");
+        let files =
+            [utf16(&marked, u16::to_le_bytes), utf16(&marked, u16::to_be_bytes), format!("{PEM}\n").into(), PEM.into()];
+        for (first, second) in [(0, 1), (1, 0), (0, 2), (0, 3), (1, 2), (1, 3), (2, 0), (3, 1)] {
+            assert!(tidy_pem(&[&files[first][..], &files[second]].concat()).is_err(), "{first} and {second}");
+        }
     }
 
     #[test]

@@ -107,10 +107,9 @@ pub(crate) fn read(mut source: impl Read) -> Result<Vec<Wanted>, String> {
 
 /// Refuses a long file by its beginning, so that a wrong file or an endless stream is not read into memory.
 fn check_head(head: &[u8]) -> Result<(), String> {
-    let text = file::text(head);
-    if text.contains('\0') {
-        file::decode(head).map_err(|error| error.to_string())?;
-    }
+    // The head may end within a character.
+    let text = (1..4).fold(file::decode(head), |text, cut| text.or_else(|_| file::decode(&head[..head.len() - cut])));
+    let text = text.map_err(|error| error.to_string())?;
     let mut leases = Leases::default();
     match tree::read(&text, &mut leases) {
         Err(stopped) if !stopped.is_at_end => Err(message(&text, &leases.cause_of(stopped))),
@@ -321,6 +320,14 @@ spec:
         let text = format!("apiVersion: {VERSION}\nitems:\n{item}- metdata: {{}}\n{}kind: LeaseList", item.repeat(250));
         let error = read(text.as_bytes()).unwrap_err();
         assert!(error.starts_with("document 1, line 4, items[1].metdata: unknown field"), "{error}");
+    }
+
+    #[test]
+    fn long_file_is_read_wherever_its_head_ends() {
+        let lease = format!("{FOO}# {}\n---\n", "😀".repeat(100_000));
+        for indent in 0..4 {
+            assert_eq!(parsed(&format!("#{}\n{}", " ".repeat(indent), lease.repeat(14))).len(), 14);
+        }
     }
 
     #[test]

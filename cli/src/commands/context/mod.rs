@@ -217,10 +217,12 @@ impl Context {
                 Err(error) => format!("cannot be read: {error}"),
                 // A certificate in DER begins with a long sequence.
                 Ok(bytes) if content == "certificate" && matches!(bytes[..], [0x30, 0x81 | 0x82, ..]) => return None,
-                Ok(bytes) => {
-                    let text = tenure_text::file::text(&bytes);
-                    (text.trim().is_empty() || !text.contains(mark)).then(|| format!("has no {content}"))?
-                }
+                Ok(bytes) => match tenure_text::file::decode(&bytes) {
+                    Ok(text) => {
+                        (text.trim().is_empty() || !text.contains(mark)).then(|| format!("has no {content}"))?
+                    }
+                    Err(error) => format!("has no {content}: {error}"),
+                },
             };
             Some(format!("{flag} {} {problem}", file.display()))
         };

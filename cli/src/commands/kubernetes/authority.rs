@@ -30,7 +30,7 @@ fn certificates(bytes: &[u8]) -> Result<String, String> {
     if bytes.len() > MAX_BYTES {
         return Err(format!("is larger than {} KiB", MAX_BYTES / 1024));
     }
-    let text = tenure_text::file::tidy_pem(bytes);
+    let text = tenure_text::file::tidy_pem(bytes).map_err(|error| format!("is damaged ({error})"))?;
     if text.contains("PRIVATE KEY-----") {
         return Err("has a private key, which must not be stored in Kubernetes".into());
     }
@@ -73,7 +73,7 @@ mod tests {
     fn file_that_is_no_authority_is_refused() {
         for (text, problem) in [
             (String::new(), "no certificate"),
-            (section(256) + "-----BEGIN EC PRIVATE KEY-----\n", "private key"),
+            (section(256) + &section(1).replace("CERTIFICATE", "EC PRIVATE KEY"), "private key"),
             (section(200), "damaged"),
             (section(256).replace(END, ""), "damaged"),
             (section(256).repeat(1_000), "larger than 256 KiB"),

@@ -1,4 +1,4 @@
-//! Certificates and keys as people save them: in PEM from any editor or shell, and certificates in DER as well.
+//! Certificates and keys as people save them: in PEM, and certificates in DER as well.
 
 use std::{
     path::{Path, PathBuf},
@@ -54,12 +54,14 @@ impl<'a> PemFile<'a> {
         if webpki::anchor_from_trusted_cert(&bytes).is_ok() {
             return Ok(vec![bytes]);
         }
-        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(tidy_pem(&bytes).as_bytes()).collect();
+        let text = tidy_pem(&bytes)
+            .map_err(|error| format!("{} is not a PEM file of certificates: {error}", file.display()))?;
+        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         match found {
             Ok(found) if found.is_empty() => Err(format!("{} has no certificate in PEM", file.display())),
             Ok(found) => Ok(found),
             // The error might show a part of a key in the same file.
-            Err(_) if tidy_pem(&bytes).contains("ENCRYPTED") => Err(encrypted(file)),
+            Err(_) if text.contains("ENCRYPTED") => Err(encrypted(file)),
             Err(_) => {
                 Err(format!("{} is not a PEM file of certificates: one of its blocks is damaged", file.display()))
             }
@@ -68,7 +70,8 @@ impl<'a> PemFile<'a> {
 
     pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
         let file = self.path;
-        let text = tidy_pem(&self.bytes);
+        let text =
+            tidy_pem(&self.bytes).map_err(|error| format!("{} has no private key in PEM: {error}", file.display()))?;
         // The error might show a part of the key.
         PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
             if text.contains("ENCRYPTED") {

@@ -198,6 +198,10 @@ fn bundle_is_read_whole_however_it_was_saved() {
         fs::write(&file, bytes).unwrap();
         assert_eq!(certificates(&file), Ok(vec![der[0].clone(); count]));
     }
+    for bytes in [format!("{one}{}", &one[1..]).into_bytes(), [&der[0], one.as_bytes()].concat()] {
+        fs::write(&file, bytes).unwrap();
+        assert!(certificates(&file).unwrap_err().contains("bundle is not a PEM file of certificates: line "));
+    }
 }
 
 #[tokio::test]

@@ -54,8 +54,7 @@ fn read_parts(settings: &ClientSecurity, has_tokens: bool) -> Vec<Result<Part, F
     });
     let key_sets = settings.jwt.iter().enumerate().filter_map(|(index, issuer)| {
         let KeySetSource::File(file) = &issuer.jwks else { return None };
-        let bytes = read_with(tenure_text::file::bytes, file);
-        Some(bytes.map(|bytes| Part::KeySet(index, tenure_text::file::text(&bytes).into())))
+        Some(read(file).map(|text| Part::KeySet(index, text)))
     });
     policy.chain(tokens).chain(key_sets).collect()
 }

@@ -20,7 +20,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SanType, SerialNumber,
 };
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime, pem::PemObject as _};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime, pem::PemObject};
 use sha2::{Digest as _, Sha256};
 use tenure_server::clock::SystemClock;
 use tenure_text::file;
@@ -137,12 +137,25 @@ fn sign(
     Ok(format!("{}  and  {}  for {subject}, valid for {days} days", cert.display(), secret.display()))
 }
 
+fn read_pem(path: &Path) -> anyhow::Result<String> {
+    Ok(file::tidy_pem(&file::bytes(path)?)?)
+}
+
+/// Reads all objects of one kind from a PEM file, which has at least one.
+fn read_all<T: PemObject>(path: &Path, kind: &str) -> anyhow::Result<Vec<T>> {
+    let unreadable = || format!("cannot read a {kind} from {}", path.display());
+    let pem = read_pem(path).with_context(unreadable)?;
+    let all: Vec<T> = T::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().with_context(unreadable)?;
+    ensure!(!all.is_empty(), unreadable());
+    Ok(all)
+}
+
 /// Reads the key of the authority in a directory.
 fn issuer(dir: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
     let path = dir.join("ca.key");
-    let key = file::bytes(&path)
-        .with_context(|| format!("cannot read {}; `tenured cert init` creates it", path.display()))?;
-    let key = KeyPair::from_pem(&file::tidy_pem(&key)).with_context(|| format!("{} has no key", path.display()))?;
+    let key =
+        read_pem(&path).with_context(|| format!("cannot read {}; `tenured cert init` creates it", path.display()))?;
+    let key = KeyPair::from_pem(&key).with_context(|| format!("{} has no key", path.display()))?;
     Ok(Issuer::new(authority()?, key))
 }
 
@@ -152,8 +165,9 @@ fn revoke(dir: &Path, certificates: &[PathBuf]) -> anyhow::Result<String> {
     let (list, now) = (dir.join("ca.crl"), Duration::from_millis(SystemClock::shared().wall_unix_ms()));
     let mut revoked = revoked_before(&list)?;
     for file in certificates {
-        let serial = serial_number(&dir.join("ca.pem"), file, UnixTime::since_unix_epoch(now))?;
-        revoked.entry(serial).or_insert(now);
+        for serial in serial_numbers(&dir.join("ca.pem"), file, UnixTime::since_unix_epoch(now))? {
+            revoked.entry(serial).or_insert(now);
+        }
     }
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     let params = CertificateRevocationListParams {
@@ -181,37 +195,43 @@ fn revoke(dir: &Path, certificates: &[PathBuf]) -> anyhow::Result<String> {
 /// revoked.
 fn revoked_before(list: &Path) -> anyhow::Result<BTreeMap<Vec<u8>, Duration>> {
     let mut revoked = BTreeMap::new();
-    let Ok(pem) = file::bytes(list) else {
-        ensure!(!list.exists(), "cannot read {}", list.display());
+    if !list.exists() {
         return Ok(revoked);
-    };
+    }
+    let lists: Vec<CertificateRevocationListDer<'_>> = read_all(list, "revocation list")?;
+    ensure!(
+        lists.len() == 1,
+        "{} has {} revocation lists, and this command would replace them with one: keep only this CA's newest list \
+         there, and join lists in another file",
+        list.display(),
+        lists.len()
+    );
     let unusable = || format!("{} is not a revocation list", list.display());
-    let der = CertificateRevocationListDer::from_pem_slice(file::tidy_pem(&pem).as_bytes()).with_context(unusable)?;
-    for entry in &BorrowedCertRevocationList::from_der(&der).with_context(unusable)? {
+    for entry in &BorrowedCertRevocationList::from_der(&lists[0]).with_context(unusable)? {
         let entry = entry.with_context(unusable)?;
         revoked.insert(entry.serial_number.to_vec(), Duration::from_secs(entry.revocation_date.as_secs()));
     }
     Ok(revoked)
 }
 
-/// Returns the serial number of a certificate that this authority has signed.
-fn serial_number(ca: &Path, file: &Path, now: UnixTime) -> anyhow::Result<Vec<u8>> {
-    let read = |file: &Path| {
-        let unreadable = || format!("cannot read a certificate from {}", file.display());
-        let pem = file::tidy_pem(&file::bytes(file).with_context(unreadable)?);
-        CertificateDer::from_pem_slice(pem.as_bytes()).with_context(unreadable)
+/// Returns the serial numbers of the certificates in a file. This authority must have signed all but those of `ca`.
+fn serial_numbers(ca: &Path, file: &Path, now: UnixTime) -> anyhow::Result<Vec<Vec<u8>>> {
+    let authorities: Vec<CertificateDer<'_>> = read_all(ca, "certificate")?;
+    let authority = [webpki::anchor_from_trusted_cert(&authorities[0])?];
+    let serial_number = |certificate| {
+        let certificate = EndEntityCert::try_from(certificate)?;
+        let check = |usage| {
+            let algorithms = webpki::ALL_VERIFICATION_ALGS;
+            certificate.verify_for_usage(algorithms, &authority, &[], now, usage, None, None).map(drop)
+        };
+        check(KeyUsage::client_auth()).or_else(|_| check(KeyUsage::server_auth()))?;
+        anyhow::Ok(certificate.serial().to_vec())
     };
-    let (authority, certificate) = (read(ca)?, read(file)?);
-    let authority = [webpki::anchor_from_trusted_cert(&authority)?];
-    let certificate = EndEntityCert::try_from(&certificate)?;
-    let check = |usage| {
-        let algorithms = webpki::ALL_VERIFICATION_ALGS;
-        certificate.verify_for_usage(algorithms, &authority, &[], now, usage, None, None).map(drop)
-    };
-    check(KeyUsage::client_auth())
-        .or_else(|_| check(KeyUsage::server_auth()))
-        .with_context(|| format!("{} is not a valid certificate from the CA in {}", file.display(), ca.display()))?;
-    Ok(certificate.serial().to_vec())
+    let invalid = || format!("{} is not a valid certificate from the CA in {}", file.display(), ca.display());
+    let mut certificates: Vec<CertificateDer<'_>> = read_all(file, "certificate")?;
+    certificates.retain(|certificate| !authorities.contains(certificate));
+    ensure!(!certificates.is_empty(), invalid());
+    certificates.iter().map(serial_number).collect::<Result<_, _>>().with_context(invalid)
 }
 
 /// Makes a token, and prints it with the section that makes replicas accept it.
@@ -324,5 +344,27 @@ mod tests {
         let error = revoke(&ours, &[other.join("user-alice.pem")]).expect_err("it is of another authority");
         assert!(format!("{error:#}").contains("is not a valid certificate from the CA in"), "{error:#}");
         assert_eq!(revoked_before(&list).expect("a list"), after);
+    }
+
+    #[test]
+    fn revoking_loses_no_entry_of_a_joined_file() {
+        let root = tempfile::tempdir().expect("a directory");
+        let signing = Signing { dir: root.path().join("ca"), days: 1 };
+        let dir = &signing.dir;
+        init(dir).expect("an authority");
+        for name in ["alice", "bob"] {
+            user(&signing, "prod", name).expect("a certificate");
+        }
+        let join = |names: &[&str], to: &str| {
+            let text: String = names.iter().map(|name| fs::read_to_string(dir.join(name)).expect("a file")).collect();
+            fs::write(dir.join(to), text).expect("written");
+        };
+        join(&["user-alice.pem", "ca.pem", "user-bob.pem"], "both.pem");
+        let made = revoke(dir, &[dir.join("both.pem")]).expect("a list");
+        assert!(made.contains("revokes 2 certificates"), "{made}");
+
+        join(&["ca.crl", "ca.crl"], "ca.crl");
+        let error = revoke(dir, &[]).expect_err("one list would be lost").to_string();
+        assert!(error.contains("ca.crl has 2 revocation lists"), "{error}");
     }
 }

@@ -266,5 +266,5 @@ fn file_is_read_in_any_encoding_of_unicode_and_refused_with_its_line_in_others()
     let saved = format!("\u{feff}{}", GOOD.replace('\n', "\r\n"));
     assert_eq!(load(saved.encode_utf16().flat_map(u16::to_le_bytes).collect()).expect("UTF-16").config.node_id, 1);
     let error = load([b"\n# K\xf6ln".as_slice(), GOOD.as_bytes()].concat()).expect_err("Latin-1").to_string();
-    assert!(error.contains("line 2: the file is not UTF-8 text; it has the byte 0xF6 in column 4"), "{error}");
+    assert!(error.contains("line 2: the file is not UTF-8 text; it has an invalid byte in column 4"), "{error}");
 }

@@ -1,4 +1,4 @@
-//! Certificates, keys and revocation lists as people save them: in PEM from any editor or shell, or in DER.
+//! Certificates, keys and revocation lists as people save them: in PEM or DER.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ pub(super) fn objects<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> anyhow::Res
         return Ok(vec![bytes.to_vec().into()]);
     }
     // The parser's errors quote the file, which may have a private key.
-    T::pem_slice_iter(tidy_pem(bytes).as_bytes()).collect::<Result<_, _>>().map_err(|error| match error {
+    T::pem_slice_iter(tidy_pem(bytes)?.as_bytes()).collect::<Result<_, _>>().map_err(|error| match error {
         Error::MissingSectionEnd { .. } => anyhow::anyhow!("a BEGIN line has no matching END line"),
         Error::IllegalSectionStart { .. } => anyhow::anyhow!("a BEGIN line is malformed"),
         _ => anyhow::anyhow!("the text between a BEGIN and an END line is damaged"),
@@ -33,7 +33,8 @@ pub(crate) fn certificates(bytes: &[u8], file: &Path) -> anyhow::Result<Vec<Cert
 
 /// Reads the private key of a file.
 pub(super) fn private_key(bytes: &[u8], file: &Path) -> anyhow::Result<PrivateKeyDer<'static>> {
-    let (text, file) = (tidy_pem(bytes), file.display());
+    let file = file.display();
+    let text = tidy_pem(bytes).with_context(|| format!("{file} is not a PEM file with a private key"))?;
     // The error of the parser might show a part of the key.
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
         if text.contains("ENCRYPTED") {

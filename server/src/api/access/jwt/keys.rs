@@ -36,7 +36,7 @@ struct KeySet {
 
 /// Reads a key set. The place that it came from is only named in errors.
 pub(in crate::api::access) fn read_keys(text: &str, from: &KeySetSource) -> anyhow::Result<Vec<Key>> {
-    let set: KeySet = serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
+    let set: KeySet = serde_json::from_str(text).map_err(|error| {
         let advice = if text.contains("\"jwks_uri\"") { "; use the address in its jwks_uri instead" } else { "" };
         anyhow::anyhow!("{from} is not a JSON Web Key Set: {error}{advice}")
     })?;

@@ -276,7 +276,7 @@ impl KeySet {
             conn = connecting.with_context(|| format!("cannot establish a TLS connection to {address}"))?;
         }
         let answer = get(conn, url, token).await.with_context(|| self.issuer.jwks.to_string())?;
-        let text = tenure_text::file::text(&answer);
+        let text = tenure_text::file::decode(&answer).with_context(|| self.issuer.jwks.to_string())?.into_owned();
         read_keys(&text, &self.issuer.jwks)?;
         Ok(text)
     }
@@ -284,11 +284,6 @@ impl KeySet {
 
 fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     tenure_text::file::bytes(path).with_context(|| format!("cannot read {}", path.display()))
-}
-
-/// Reads the text of a token, as any shell may have saved it.
-fn read_file(path: &Path) -> anyhow::Result<Arc<str>> {
-    Ok(tenure_text::file::text(&read(path)?).into())
 }
 
 /// Reads the authorities that may sign for the server, and the token for it.
@@ -301,7 +296,7 @@ fn read_files(issuer: &JwtIssuer) -> anyhow::Result<(Vec<CertificateDer<'static>
         None => Vec::new(),
     };
     let token = issuer.jwks_token_file.as_ref().map(|path| {
-        let token = read_file(path)?;
+        let token = tenure_text::file::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         let header = HeaderValue::try_from(format!("Bearer {}", token.trim()));
         let mut header = header.with_context(|| format!("{} has no token", path.display()))?;
         header.set_sensitive(true);

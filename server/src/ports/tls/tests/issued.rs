@@ -63,6 +63,10 @@ fn bundle_is_read_whole_however_it_was_saved() {
     ] {
         assert_eq!(read(&bytes), vec![der.clone(); count]);
     }
+    for bytes in [format!("{one}{}", &one[1..]).into_bytes(), [&der, one.as_bytes()].concat()] {
+        let error = format!("{:#}", pem::certificates(&bytes, Path::new("ca.pem")).unwrap_err());
+        assert!(error.starts_with("ca.pem is not a PEM file of certificates: line "), "{error}");
+    }
 }
 
 #[tokio::test]
