@@ -15,12 +15,16 @@ RETRY_DELAY = 0.2
 
 
 def report(term: tenure.Term) -> None:
-    while not term.cancelled:
+    until = 0.0
+    while True:
         # The wall clock is read first, so that a pause between the two lines cannot lengthen the belief.
         now = time.time_ns() // 1000
         remaining = term.remaining()
         if remaining <= 0:
+            # Returning releases the lease, which must not happen within the time that was printed.
+            time.sleep(max(0.0, until - time.monotonic()))
             return
+        until = time.monotonic() + remaining
         print(f"LEADS {now} {now + int(remaining * 1e6)} {term.token}\n", end="", flush=True)
         time.sleep(REPORT_INTERVAL)
 
