@@ -240,8 +240,6 @@ mod guides {
         struct LeaderElection;
         #[doc = include_str!("../../docs/locks-and-cron.md")]
         struct Locks;
-        #[doc = include_str!("../../docs/reference/older-election-calls.md")]
-        struct OlderElectionCalls;
         #[doc = include_str!("../../docs/testing.md")]
         struct Testing;
     }

@@ -47,7 +47,6 @@ def main() -> None:
     shutil.copy(DOCS / "site/zensical.toml", WORK)
     shutil.copy(DOCS / "site/style.css", PAGES)
     output(WORK / "venv/bin/zensical", "build", "--clean", cwd=WORK)
-    pages.write_redirects()
     sdks.add_sites(not args.no_cargo)
     print(f"The site is built. To read it: python3 -m http.server --bind 127.0.0.1 --directory {HTML}")
 

@@ -1,10 +1,8 @@
 """Copies the pages of the repository for the site, with the files that they link to.
 
 A paragraph that only links to programs, under the names of their languages, becomes tabs with those programs.
-A page with only a title and "This page has moved to" with a link becomes a redirect.
 """
 
-import html
 import os
 import re
 import shutil
@@ -12,7 +10,7 @@ import sys
 import textwrap
 from pathlib import Path
 
-from places import DOCS, HTML, PAGES, ROOT
+from places import DOCS, PAGES, ROOT
 
 OUTSIDE = {
     "ARCHITECTURE.md": "contributing/architecture.md",
@@ -29,15 +27,6 @@ ENTRANCES = {"README.md": "README.md", "sdk/README.md": "sdks.md"}
 PROGRAM = r"\[(Python|Go|Rust)\]\(([^)]+\.(?:py|go|rs))\)"
 # Browsers would download these files, and not show them.
 SOURCES = {"", ".go", ".proto", ".py", ".rs", ".service", ".sh", ".sql", ".toml", ".ts"}
-MOVED = re.compile(r"# .+\n+This page has moved to \[(?P<title>[^]]+)\]\((?P<path>[^)#]+)(?P<anchor>#[^)]+|)\)\.\s*")
-REDIRECT = """<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<meta http-equiv="refresh" content="0; url={url}">
-<title>{title}</title>
-<p>This page has moved to <a href="{url}">{title}</a>.</p>
-</html>
-"""
 
 
 def place(file: Path) -> Path:
@@ -81,28 +70,7 @@ def converted(page: Path) -> str:
     return text
 
 
-def html_file(page: Path) -> Path:
-    """Returns the built file for a Markdown page in the repository."""
-    path = HTML / place(page).relative_to(PAGES)
-    return path.with_name("index.html") if path.name == "README.md" else path.with_suffix(".html")
-
-
-def moved() -> dict[Path, re.Match[str]]:
-    """Returns each page that has moved, with the link to its new location."""
-    return {page: link for page in DOCS.rglob("*.md") if (link := MOVED.fullmatch(page.read_text()))}
-
-
-def write_redirects() -> None:
-    """Adds redirects to the built site. Zensical never sees these pages, so they are not in the search index."""
-    for page, link in moved().items():
-        file = html_file(page)
-        target = html_file((page.parent / link["path"]).resolve())
-        url = os.path.relpath(target, file.parent) + link["anchor"]
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(REDIRECT.format(url=html.escape(url), title=html.escape(link["title"])))
-
-
 def copy_all() -> None:
-    for page in {*DOCS.rglob("*.md"), *(ROOT / name for name in OUTSIDE)} - moved().keys():
+    for page in {*DOCS.rglob("*.md"), *(ROOT / name for name in OUTSIDE)}:
         place(page).parent.mkdir(parents=True, exist_ok=True)
         place(page).write_text(converted(page))

@@ -102,21 +102,6 @@ def test_search_ranks_the_page_for_a_common_term_in_the_top_three(page: Page, si
     assert site + name in urls[:3], urls
 
 
-@pytest.mark.parametrize(
-    ("old", "new"),
-    [
-        ("start.html", "quick-start.html"),
-        ("operations/backup.html", "operations/disaster-recovery.html"),
-        ("operations/restore.html", "operations/disaster-recovery.html"),
-        ("operations/lost-majority.html", "operations/disaster-recovery.html"),
-    ],
-)
-def test_a_moved_page_redirects(page: Page, site: str, old: str, new: str) -> None:
-    page.goto(old, wait_until="commit")
-    expect(page).to_have_url(re.compile(f"^{re.escape(site + new)}(#|$)"))
-    expect(page.locator("h1")).to_be_visible()
-
-
 @pytest.mark.parametrize("name", ["heartbeats", "locks-and-cron"])
 def test_a_guide_shows_its_program_in_each_language(page: Page, name: str) -> None:
     page.goto(f"{name}.html")

@@ -1,7 +1,6 @@
 """The links of the manual lead somewhere, and its references follow the code."""
 
 import html
-import json
 import re
 import tomllib
 from functools import cache
@@ -13,7 +12,6 @@ import commands
 import help_text
 import pytest
 import settings
-from pages import html_file, moved
 from places import DOCS, HTML, ROOT, output
 
 NAMES = output("git", "ls-files", "--cached", "--others", "--exclude-standard", "*.md").splitlines()
@@ -51,7 +49,7 @@ def test_links_lead_somewhere_and_to_every_page() -> None:
             if not target.exists() or (url.fragment and unquote(url.fragment) not in anchors(target)):
                 broken.append(f"{page.relative_to(HTML)}: {link}")
     assert not broken, "\n".join(broken)
-    assert len(pages) > 50 and not pages - reached - {html_file(page) for page in moved()}
+    assert len(pages) > 50 and not pages - reached
 
 
 def test_no_block_of_code_is_shown_as_prose() -> None:
@@ -70,7 +68,7 @@ def test_pages_that_programs_name_exist() -> None:
 def test_every_page_for_users_is_in_the_navigation_and_the_index() -> None:
     navigation = (DOCS / "site/zensical.toml").read_text()
     pages = {*DOCS.glob("*.md"), *DOCS.glob("operations/*.md"), *DOCS.glob("reference/*.md")}
-    for page in pages - {DOCS / "README.md", *moved()}:
+    for page in pages - {DOCS / "README.md"}:
         name = page.relative_to(DOCS)
         assert f'"{name}"' in navigation and f"({name})" in TEXTS["docs/README.md"], name
 
@@ -91,15 +89,6 @@ def test_pages_for_users_leave_no_explanation_to_a_decision_record() -> None:
 def test_the_page_of_the_sdks_shows_the_election_that_each_sdk_tests(language: str) -> None:
     program = re.findall(rf"(?s)```{language}\n.*?```", TEXTS[f"sdk/{language}/README.md"])[0]
     assert "scheduler" in program and program in TEXTS["docs/sdks.md"]
-
-
-def test_moved_pages_are_not_in_the_navigation_or_the_search_index() -> None:
-    navigation = (DOCS / "site/zensical.toml").read_text()
-    items = json.loads((HTML / "search.json").read_text())["items"]
-    indexed = {HTML / urlsplit(item["location"]).path for item in items}
-    assert moved() and HTML / "cli.html" in indexed
-    for page in moved():
-        assert f'"{page.relative_to(DOCS)}"' not in navigation and html_file(page) not in indexed, page
 
 
 @pytest.mark.parametrize("program", ["tenure", "tenured"])
