@@ -56,8 +56,9 @@ type LeaseOptions struct {
 	// ActBeforeClaim returns a grant from the queue before its first renewal, which makes a hand-over one commit
 	// faster. The lease then runs out after 2 s if the program ends in its first 50 ms.
 	ActBeforeClaim bool
-	// ExpireOnPanic leaves the lease to expire if the work of [Election.Run] or [Client.RunOnce] panics. By default it
-	// is released at once, so a successor can start while goroutines of that work are in the middle of a step.
+	// ExpireOnPanic leaves the lease to expire if the work of [Client.RunOnce] panics. By default it is released at
+	// once, so a successor can start while goroutines of that work are in the middle of a step. Elections always let
+	// the lease expire.
 	ExpireOnPanic bool
 	// Unguarded does not register with the guard that TENURE_GUARD names, which ends the lease if this process dies.
 	// Set it if the lease protects something that outlives this process, such as a child process or an address.
@@ -187,7 +188,7 @@ func (c *Client) request(
 	}
 	stream.read = func(m *message) (bool, *Error) {
 		if cmp.Or(m.Granted, m.Queued, m.Denied, m.Ended) == nil {
-			return false, errorf(OutcomeUnknown, "the answer is neither a grant nor a denial")
+			return false, errorf(OutcomeUnknown, "the response is neither a grant nor a denial")
 		}
 		if answer = m; m.Queued != nil && m.Queued.Position != position && o.OnQueued != nil {
 			position = m.Queued.Position
@@ -249,11 +250,6 @@ func (c *Client) accept(
 	sent, attemptSent time.Duration,
 ) (_ *Lease, err error) {
 	granted := grant.Lease.info()
-	if err := o.checkGrant(granted); err != nil {
-		return nil, err
-	} else if !o.dueTime.IsZero() && !o.dueTime.Equal(granted.DueTime) {
-		return nil, errorf(Refused, "the grant ignores the due time, so it is given up: %s", tooOld)
-	}
 	var h *hold
 	if validFor := time.Duration(grant.ValidFor); o.ActBeforeClaim {
 		h = unclaimedHold(o.terms(), o.Duration, validFor, attemptSent, now())

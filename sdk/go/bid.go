@@ -42,8 +42,7 @@ func setDelay(body object, field string, delay time.Duration) {
 	}
 }
 
-// bid returns the fields with which a request shares a lease and competes for it. It has only those that are set,
-// because a replica of an earlier release refuses them.
+// bid returns the fields with which a request shares a lease and competes for it.
 func (o LeaseOptions) bid() object {
 	fields := object{}
 	if o.hasShare() {
@@ -55,14 +54,4 @@ func (o LeaseOptions) bid() object {
 	setDelay(fields, "preemptAfter", o.PreemptAfter)
 	setDelay(fields, "drain", o.Drain)
 	return fields
-}
-
-// checkGrant fails unless a grant repeats the share and the priority of its request.
-func (o LeaseOptions) checkGrant(granted LeaseInfo) error {
-	if o.hasShare() && (granted.Number == nil || granted.Limit != o.Limit || granted.Weight != max(o.Weight, 1)) {
-		return errorf(Refused, "the grant ignores Limit or Shared, so it is given up: %s", tooOld)
-	} else if o.Priority != 0 && granted.Priority != o.Priority {
-		return errorf(Refused, "the grant ignores Priority, so it is given up: %s", tooOld)
-	}
-	return nil
 }

@@ -8,8 +8,6 @@ sdk=$(cd "${2:-$here/../..}/sdk/go" && pwd)
 # shellcheck source=/dev/null
 . "$here/toolchain.sh"
 cp "$here"/internal/electionapp/*.go "$out/source"
-# Releases up to 0.1.5 have no RunUntil.
-[ -f "$sdk/rununtil.go" ] || rm "$out/source/rununtil.go"
 printf 'module election-app\ngo 1.24\nrequire tenure.dev/sdk/go v0.0.0\nreplace tenure.dev/sdk/go => "%s"\n' "$sdk" \
     >"$out/source/go.mod"
 go -C "$out/source" build -o "$out/election-app" .

@@ -3,41 +3,15 @@ package tenure
 import (
 	"context"
 	"sync"
-	"time"
 )
 
-// credentialPatience is the time for which Campaign and Run retry a credential that the cluster accepted before.
-const credentialPatience = 2 * time.Minute
-
-// rejections measures a series of UNAUTHENTICATED responses.
-type rejections struct {
-	hasBegun bool
-	since    time.Duration
-}
-
-// add notes the failure of a campaign, and returns for how long the credential has been rejected.
-func (r *rejections) add(at time.Duration, failure *Error) time.Duration {
-	if isRejection := failure.Status == "UNAUTHENTICATED"; !isRejection || !r.hasBegun {
-		*r = rejections{hasBegun: isRejection, since: at}
-	}
-	return at - r.since
-}
-
-// campaign waits until this candidate leads. patience limits the retries of a rejected credential, and releases counts
-// the requests that are being withdrawn.
-func (e *Election) campaign(
-	ctx context.Context, request wish, patience time.Duration, releases *sync.WaitGroup,
-) (*Lease, error) {
-	defer e.tracker.beginCampaign()()
-	ctx, cancel := e.client.whileOpen(ctx)
-	defer cancel()
+// campaign waits until this candidate leads, or until ctx ends. releases counts the requests that are being withdrawn.
+func (e *Election) campaign(ctx context.Context, request wish, releases *sync.WaitGroup) (*Lease, error) {
+	e.tracker.setCampaigning(true)
+	defer e.tracker.setCampaigning(false)
 	e.tracker.awaitStuckWork(ctx)
-	var rejected rejections
 	request.isUnregistered = &e.tracker.isUnregistered
-	request.onQueued = func(LeaseInfo) {
-		rejected = rejections{}
-		e.tracker.queued()
-	}
+	request.onQueued = func(LeaseInfo) { e.tracker.queued() }
 	request.onFailure = func(failure *Error) {
 		if ctx.Err() == nil {
 			e.tracker.failed(failure)
@@ -53,8 +27,8 @@ func (e *Election) campaign(
 		}
 		e.tracker.failed(err)
 		failure := details(err)
-		isPatient := rejected.add(now(), failure) < patience && e.tracker.wasAccepted()
-		if !failure.temporary() && !(failure.Status == "UNAUTHENTICATED" && isPatient) {
+		// A credential that the cluster accepted before is probably being replaced.
+		if !failure.temporary() && !(failure.Status == "UNAUTHENTICATED" && e.tracker.wasAccepted()) {
 			return nil, err
 		}
 		e.client.transport.warnings.warn("a candidate cannot campaign; retrying", err)
@@ -66,7 +40,7 @@ func (e *Election) campaign(
 func (e *Election) beginWork(lease *Lease) *leaseWork {
 	work := e.client.beginWork(lease)
 	if work != nil {
-		e.tracker.addWork(work)
+		e.tracker.setWork(work)
 	}
 	return work
 }

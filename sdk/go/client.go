@@ -150,7 +150,7 @@ func (c *Client) List(ctx context.Context, options ListOptions) (leases []LeaseI
 // until its next renewal or its deadline. In that time only the fencing token protects a resource.
 func (c *Client) Revoke(ctx context.Context, name string, token uint64) (bool, error) {
 	if token == 0 {
-		return false, errorf(Misuse, "token must name the hold to revoke: Get shows it")
+		return false, errorf(Misuse, "token must be the fencing token to revoke: Get shows it")
 	}
 	answer, err := c.transport.unary(ctx, c.path(name)+"/revoke", object{"token": token})
 	return err == nil && answer.RevokedToken != 0, err

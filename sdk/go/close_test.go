@@ -18,10 +18,6 @@ var callsWithWork = map[string]func(context.Context, *tenure.Client, tenure.Leas
 		election := client.Election("boss", options)
 		return election.RunUntil(ctx, func(ctx context.Context, _ *tenure.Term) error { return work(ctx) })
 	},
-	"Run": func(ctx context.Context, client *tenure.Client, options tenure.LeaseOptions, work plainWork) error {
-		election := client.Election("boss", options)
-		return election.Run(ctx, func(ctx context.Context, _ *tenure.Lease) error { return work(ctx) })
-	},
 	"RunOnce": func(ctx context.Context, client *tenure.Client, options tenure.LeaseOptions, work plainWork) error {
 		_, err := client.RunOnce(ctx, "boss", time.Unix(1, 0), tenure.OnceOptions{LeaseOptions: options},
 			func(ctx context.Context, _ *tenure.Lease) error { return work(ctx) })
@@ -87,24 +83,20 @@ func TestCloseDoesNotCompleteARunThatItHasCutShort(t *testing.T) {
 }
 
 func TestALossDoesNotLookLikeAShutdown(t *testing.T) {
-	for _, name := range []string{"Run", "RunOnce"} {
-		t.Run(name, func(t *testing.T) {
-			s := newStage(t)
-			ctx, shutDown := context.WithCancel(t.Context())
-			defer shutDown()
-			for _, isShutdown := range []bool{false, true} {
-				err := callsWithWork[name](ctx, s.client, brief, func(ctx context.Context) error {
-					must(s.Revoke(ctx, "boss"))
-					if receive(t, ctx.Done()); isShutdown {
-						shutDown()
-					}
-					return fmt.Errorf("%w: %w", errWork, ctx.Err())
-				})
-				equal(t,
-					[]bool{errors.Is(err, tenure.ErrLost), errors.Is(err, errWork), errors.Is(err, context.Canceled)},
-					[]bool{true, true, isShutdown})
+	s := newStage(t)
+	ctx, shutDown := context.WithCancel(t.Context())
+	defer shutDown()
+	for _, isShutdown := range []bool{false, true} {
+		err := callsWithWork["RunOnce"](ctx, s.client, brief, func(ctx context.Context) error {
+			must(s.Revoke(ctx, "boss"))
+			if receive(t, ctx.Done()); isShutdown {
+				shutDown()
 			}
+			return fmt.Errorf("%w: %w", errWork, ctx.Err())
 		})
+		equal(t,
+			[]bool{errors.Is(err, tenure.ErrLost), errors.Is(err, errWork), errors.Is(err, context.Canceled)},
+			[]bool{true, true, isShutdown})
 	}
 }
 

@@ -109,8 +109,8 @@ func (c *Client) watchStates(ctx context.Context, options WatchOptions, contact 
 	}
 }
 
-// ObserveStates is like [Election.Observe], but outlasts any outage, and also yields a state when contact is lost or
-// restored. Quick changes may come as one.
+// ObserveStates yields the current leader, and then a state whenever the leader or its data changes, or contact is lost
+// or restored. Quick changes may come as one. It keeps reconnecting during an outage. An error ends the sequence.
 func (e *Election) ObserveStates(ctx context.Context) iter.Seq2[LeaderState, error] {
 	return func(yield func(LeaderState, error) bool) {
 		if e.name == "" {

@@ -48,8 +48,12 @@ func (f *tlsFiles) loadAuthorities() error {
 	if err != nil || text == f.caText && f.config.RootCAs != nil {
 		return err
 	}
+	bundle, err := wholePEM("CAFile "+f.ca, text)
+	if err != nil {
+		return err
+	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(tidyPEM(text)) {
+	if !pool.AppendCertsFromPEM(bundle) {
 		return fmt.Errorf("CAFile %s must have certificates in PEM form", f.ca)
 	}
 	f.caText, f.config.RootCAs, f.config.ClientSessionCache = text, pool, nil
@@ -69,7 +73,12 @@ func (f *tlsFiles) loadIdentity() error {
 	if err != nil || cert == f.certText && key == f.keyText && f.config.GetClientCertificate != nil {
 		return err
 	}
-	pair, err := tls.X509KeyPair(tidyPEM(cert), tidyPEM(key))
+	certPEM, certErr := wholePEM("CertFile "+f.cert, cert)
+	keyPEM, keyErr := wholePEM("KeyFile "+keyFile, key)
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return err
+	}
+	pair, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil && (strings.Contains(key, "BEGIN ENCRYPTED") || strings.Contains(key, "4,ENCRYPTED")) {
 		return fmt.Errorf("the key in %s is encrypted: decrypt it with openssl pkey", keyFile)
 	} else if err != nil {
@@ -83,7 +92,7 @@ func (f *tlsFiles) loadIdentity() error {
 
 // bearer returns the header for a token. Its error names the place of a wrong character, and never the token.
 func bearer(token string) (string, *Error) {
-	token = strings.TrimSpace(strings.ReplaceAll(token, "\ufeff", ""))
+	token = strings.TrimSpace(strings.TrimPrefix(token, "\ufeff"))
 	for at, character := range token {
 		if character < ' ' || character > '~' {
 			return "", errorf(Misuse, "the bearer token must be one line of ASCII, but character %d is %U: "+

@@ -93,29 +93,23 @@ func TestCandidatesSurviveATokenThatIsReplacedLate(t *testing.T) {
 	write([]byte("wrong"))
 	credentials := tenure.Credentials{CA: secret("ca.pem")}
 	client := secureClient(t, tenure.Config{TokenFile: file, Logger: log.logger()}, credentials)
-	election, older := client.Election("rotation", brief), client.Election("rotation-older", lasting)
+	election := client.Election("rotation", brief)
 	equal(t, kindOf(receive(t, campaign(t, election).result)), tenure.Refused)
-	_, err := older.Campaign(t.Context())
-	equal(t, kindOf(err), tenure.Refused)
 
 	write(secret("token"))
-	check(must(older.Campaign(t.Context())).Release(t.Context()))
 	heartbeat := must(client.Heartbeat("rotation", tenure.HeartbeatOptions{Duration: brief.Duration}))
 	awaitHeartbeat(t, heartbeat, tenure.HeartbeatBeating)
 	c := campaign(t, election)
 	term := receive(t, c.turns)
 
 	write([]byte("wrong"))
-	olderResult := background(func() error { _, err := older.Campaign(t.Context()); return err })
 	term.awaitCancellation(t, tenure.ErrLost)
 	term.end <- nil
 	until(t, "all are rejected", func() bool {
-		return kindOf(c.Status().LastError) == tenure.Refused && older.Status().LastError != nil &&
-			heartbeat.Status().State == tenure.HeartbeatWaiting
+		return kindOf(c.Status().LastError) == tenure.Refused && heartbeat.Status().State == tenure.HeartbeatWaiting
 	})
 	write(secret("token"))
 	receive(t, c.turns)
-	check(receive(t, olderResult))
 	awaitHeartbeat(t, heartbeat, tenure.HeartbeatBeating)
 	equal(t, log.count("cannot campaign") > 0, true)
 }

@@ -3,7 +3,6 @@ package tenure
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,9 +55,9 @@ func (e *Election) Status() ElectionStatus {
 	switch {
 	case status.Remaining > 0:
 		status.State, status.Token = ElectionLeading, t.newest.token
-	case slices.ContainsFunc(t.works, isWorking):
+	case t.isWorking():
 		status.State = ElectionStopping
-	case t.campaigns > 0:
+	case t.isCampaigning:
 		status.State = ElectionCampaigning
 	case t.isUnhealthy:
 		status.State = ElectionUnhealthy
@@ -75,36 +74,31 @@ func (e *Election) CheckHealth(tolerance time.Duration) error {
 	t := e.tracker
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
+	if t.work == nil {
+		return nil
+	}
 	// The clock is read first, so that a pause of this goroutine cannot make a renewed lease look expired.
 	at := now()
-	for _, work := range t.works {
-		overdue := at - min(work.lease.hold.expiry(), time.Duration(work.givenUpAt.Load()))
-		if overdue > max(tolerance, 0) && isWorking(work) {
-			return fmt.Errorf("%w (the term of %q with token %d ended %v ago)",
-				ErrStillRunning, e.name, work.lease.token, overdue.Round(time.Millisecond))
-		}
+	overdue := at - min(t.work.lease.hold.expiry(), time.Duration(t.work.givenUpAt.Load()))
+	if overdue > max(tolerance, 0) && t.isWorking() {
+		return fmt.Errorf("%w (the term of %q with token %d ended %v ago)",
+			ErrStillRunning, e.name, t.work.lease.token, overdue.Round(time.Millisecond))
 	}
 	return nil
-}
-
-// isWorking tells whether a callback is running, and has not released its lease itself.
-func isWorking(work *leaseWork) bool {
-	return !isClosed(work.stopped) && work.lease.releases.Load() == 0
 }
 
 // tracker has the local state of a candidate.
 type tracker struct {
 	mutex     sync.Mutex
-	campaigns int
 	terms     uint64
 	lastError error
 	newest    *Lease
-	// works has the callbacks that were running when the newest began.
-	works []*leaseWork
+	// work is that of the last term, or nil. No term begins before it has returned.
+	work *leaseWork
 	// isAccepted is set once the candidate was queued or elected, which proves its credential right.
 	isAccepted bool
 	// isRunning is set during RunUntil, and isUnhealthy while that waits for the health check.
-	isRunning, isUnhealthy bool
+	isRunning, isCampaigning, isUnhealthy bool
 	// isUnregistered is set if the guard had no room for the newest request.
 	isUnregistered atomic.Bool
 }
@@ -123,9 +117,8 @@ func (t *tracker) beginRun() (ok bool) {
 
 func (t *tracker) endRun() { t.update(func() { t.isRunning = false }) }
 
-func (t *tracker) beginCampaign() (end func()) {
-	t.update(func() { t.campaigns++ })
-	return func() { t.update(func() { t.campaigns-- }) }
+func (t *tracker) setCampaigning(isCampaigning bool) {
+	t.update(func() { t.isCampaigning = isCampaigning })
 }
 
 func (t *tracker) setUnhealthy(isUnhealthy bool) { t.update(func() { t.isUnhealthy = isUnhealthy }) }
@@ -144,21 +137,18 @@ func (t *tracker) wasAccepted() bool {
 	return t.isAccepted
 }
 
-func (t *tracker) addWork(work *leaseWork) {
-	hasStopped := func(earlier *leaseWork) bool { return isClosed(earlier.stopped) }
-	t.update(func() { t.works = append(slices.DeleteFunc(t.works, hasStopped), work) })
-}
+func (t *tracker) setWork(work *leaseWork) { t.update(func() { t.work = work }) }
 
-// awaitStuckWork waits until all work that RunUntil has given up has returned, or until ctx ends.
+// isWorking tells whether the work of the last term is running. The caller has the mutex.
+func (t *tracker) isWorking() bool { return t.work != nil && !isClosed(t.work.stopped) }
+
+// awaitStuckWork waits until work that RunUntil has given up has returned, or until ctx ends.
 func (t *tracker) awaitStuckWork(ctx context.Context) {
-	var works []*leaseWork
-	t.update(func() { works = slices.Clone(t.works) })
-	for _, work := range works {
-		if time.Duration(work.givenUpAt.Load()) != noTime {
-			select {
-			case <-work.stopped:
-			case <-ctx.Done():
-			}
+	var work *leaseWork
+	if t.update(func() { work = t.work }); work != nil {
+		select {
+		case <-work.stopped:
+		case <-ctx.Done():
 		}
 	}
 }

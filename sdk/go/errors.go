@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 )
-
-const tooOld = "the replica is too old for this, so upgrade the cluster"
 
 // Kind says what an [Error] lets the caller conclude.
 type Kind string
@@ -73,7 +70,7 @@ func (e *HeldError) Error() string {
 // LostError says that a hold is over, which is final.
 type LostError struct {
 	// Reason is "NOT_RENEWED" if the time ran out here, or else a reason of the cluster, such as "REVOKED" or
-	// "PREEMPTED". It is "YIELDED" if [Election.Run] or [Client.TryAcquireAll] has stepped down at a yield, and
+	// "PREEMPTED". It is "YIELDED" if [Client.RunOnce] or [Client.TryAcquireAll] has stepped down at a yield, and
 	// "KEPT" after [ShardGroup.CloseKeepingShards]. It is "WORK_FAILED" after a panic with ExpireOnPanic.
 	Reason string
 	// Cause is the failure of the last renewal, or nil.
@@ -82,9 +79,9 @@ type LostError struct {
 
 func (e *LostError) Error() string {
 	if e.Cause != nil {
-		return fmt.Sprintf("tenure: the hold is over: %s: %v", e.Reason, e.Cause)
+		return fmt.Sprintf("tenure: the lease is no longer held: %s: %v", e.Reason, e.Cause)
 	}
-	return "tenure: the hold is over: " + e.Reason
+	return "tenure: the lease is no longer held: " + e.Reason
 }
 
 func errorf(kind Kind, format string, args ...any) *Error {
@@ -116,11 +113,6 @@ func replicaError(status, reason, message string, retryAfter time.Duration) *Err
 			kind = NotApplied
 		}
 	}
-	// These are the words with which released replicas refuse a field that they do not know.
-	unknown := strings.Contains(message, "unrecognized field name") || strings.Contains(message, "no such parameter")
-	if kind == Misuse && unknown {
-		message += "; " + tooOld
-	}
 	return &Error{Kind: kind, Reason: reason, Status: status, Message: message, RetryAfter: retryAfter}
 }
 
@@ -147,7 +139,7 @@ func parseError(httpStatus int, body []byte) *Error {
 	if reason == "" && (httpStatus == http.StatusNotFound || httpStatus == http.StatusMethodNotAllowed) {
 		return errorf(OutcomeUnknown, "%w (HTTP status %d)", &mismatch{wrongPort, nil}, httpStatus)
 	} else if err != nil || reason == "" {
-		return errorf(OutcomeUnknown, "the answer with HTTP status %d is not from a replica", httpStatus)
+		return errorf(OutcomeUnknown, "the response with HTTP status %d is not from a replica", httpStatus)
 	}
 	failure := replicaError(answer.Error.Status, reason, answer.Error.Message, retryAfter)
 	failure.endReason = endReason

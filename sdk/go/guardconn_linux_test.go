@@ -33,6 +33,20 @@ func flood(client *Client, count int) (last *registration) {
 	return last
 }
 
+func leadOnce(t *testing.T, election *Election) {
+	check(election.RunUntil(t.Context(), func(context.Context, *Term) error { return nil }))
+}
+
+// lead returns once the candidate leads, which it does until the test ends.
+func lead(t *testing.T, election *Election) {
+	result := make(chan error, 1)
+	go func() {
+		result <- election.RunUntil(t.Context(), func(ctx context.Context, _ *Term) error { <-ctx.Done(); return nil })
+	}()
+	t.Cleanup(func() { check(<-result) })
+	eventually(t, election.IsLeader)
+}
+
 func startBeating(t *testing.T, client *Client, options HeartbeatOptions) *Heartbeat {
 	options.Namespace, options.Duration = client.namespace+"-n", time.Hour
 	heartbeat := must(client.Heartbeat("node", options))
@@ -69,7 +83,7 @@ func TestGuardGetsTheLinesOfALockBeforeTheRequestArrives(t *testing.T) {
 func TestGuardGetsEachKind(t *testing.T) {
 	guard, client, _ := guardStage(t)
 	ctx := t.Context()
-	check(must(client.Election("election", hourLong).Campaign(ctx)).Release(ctx))
+	leadOnce(t, client.Election("election", hourLong))
 	check(must(client.Acquire(ctx, "permit", LeaseOptions{Duration: time.Hour, Limit: 2})).Release(ctx))
 	check(startBeating(t, client, HeartbeatOptions{}).Stop())
 	check(must(client.Once(ctx, "job", time.Now(), OnceOptions{LeaseOptions: hourLong})).Release(ctx))
@@ -114,7 +128,7 @@ func TestGuardNeverEndsWhatMustOutliveTheProcess(t *testing.T) {
 	guard, client, _ := guardStage(t)
 	ctx, unguarded := t.Context(), LeaseOptions{Unguarded: true}
 	election := client.Election("election", unguarded)
-	must(election.Campaign(ctx))
+	lead(t, election)
 	must(client.Acquire(ctx, "lock", unguarded))
 	must(client.Once(ctx, "job", time.Now(), OnceOptions{LeaseOptions: unguarded}))
 	must(client.ShardGroup(ctx, "group", 1, unguarded))
@@ -160,7 +174,7 @@ func TestGuardThatStartsLateOrRestartsGetsTheOpenRequests(t *testing.T) {
 	client, log := guardedClient(t, path)
 	check(must(client.Acquire(t.Context(), "released", hourLong)).Release(t.Context()))
 	election := client.Election("a", hourLong)
-	must(election.Campaign(t.Context()))
+	lead(t, election)
 	for range 2 {
 		guard := listenAsGuard(t, path).serve(guardAccepts)
 		eventually(t, func() bool { return election.Status().Guarded && len(guard.values("add")) > 0 })
@@ -177,7 +191,7 @@ func TestGuardRefusalIsLoggedOnceAndTheNewestStatusCounts(t *testing.T) {
 	guard := listenAsGuard(t, path).serve(refusal + refusal)
 	client, log := guardedClient(t, path)
 	election := client.Election("a", hourLong)
-	must(election.Campaign(t.Context()))
+	lead(t, election)
 	eventually(t, func() bool { return len(log.all()) > 0 })
 	equal(t, election.Status().Guarded, false)
 	junk := "\xff\n[]\n{}\n" + strings.Repeat(" ", 9000) + refusal
@@ -221,12 +235,12 @@ func TestGuardGetsABurstWholeUpToTheLimit(t *testing.T) {
 	eventually(t, client.guard.isGuarded.Load)
 	election := client.Election("over", hourLong)
 	for range 2 {
-		check(must(election.Campaign(t.Context())).Release(t.Context()))
+		leadOnce(t, election)
 		equal(t, election.Status().Guarded, false)
 	}
 	eventually(t, func() bool { return strings.Count(strings.Join(log.all(), ""), "limit=10000") == 1 })
 	last.drop()
-	must(election.Campaign(t.Context()))
+	lead(t, election)
 	eventually(t, func() bool { return election.Status().Guarded && slices.Contains(guard.values("name"), "over") })
 }
 

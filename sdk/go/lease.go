@@ -180,23 +180,23 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 	if successor != "" {
 		body["successor"] = successor
 	}
-	err := report(body, l.result.Load(), nil, func(body object) error {
-		release := &call{
-			request:        func() (string, object) { return l.path + "/release", body },
-			attemptTimeout: perReplica,
-			isRelease:      true,
-			report:         l.reportHeader(),
-		}
-		outcome := ""
-		release.read = func(m *message) (bool, *Error) {
-			l.hold.registration.drop()
-			outcome = m.Outcome
-			return true, nil
-		}
-		err := l.sendRelease(ctx, release)
-		l.logRevealedLoss(release, outcome)
-		return err
-	})
+	if result := l.result.Load(); result != nil {
+		body["result"] = result
+	}
+	release := &call{
+		request:        func() (string, object) { return l.path + "/release", body },
+		attemptTimeout: perReplica,
+		isRelease:      true,
+		report:         l.reportHeader(),
+	}
+	outcome := ""
+	release.read = func(m *message) (bool, *Error) {
+		l.hold.registration.drop()
+		outcome = m.Outcome
+		return true, nil
+	}
+	err := l.sendRelease(ctx, release)
+	l.logRevealedLoss(release, outcome)
 	// The hold has ended here, so others must not wait for its deadline.
 	if refusal := details(err); successor != "" && refusal.rejection != nil {
 		return cmp.Or(l.release(ctx, perReplica, ""), err)
@@ -224,7 +224,7 @@ func isUnconfirmed(ctx context.Context, err error) bool {
 }
 
 // resign releases the lease after its work. If no replica confirms that, it is repeated in the background.
-func (l *Lease) resign() error {
+func (l *Lease) resign(successor string) error {
 	if l.mustExpire {
 		l.expireWithReport()
 		return nil
@@ -237,7 +237,7 @@ func (l *Lease) resign() error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	l.end()
-	err := l.release(ctx, 0, "")
+	err := l.release(ctx, 0, successor)
 	if isUnconfirmed(ctx, err) {
 		l.client.abandoned.add(l)
 	}

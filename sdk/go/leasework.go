@@ -21,6 +21,8 @@ type leaseWork struct {
 	releaseErr error
 	// mustExpire is set once the lease may no longer be released.
 	mustExpire atomic.Bool
+	// successor is the holder name of the waiter that the release names, or empty.
+	successor atomic.Pointer[string]
 	// givenUpAt is the time at which the supervisor stopped waiting for the callback, or noTime.
 	givenUpAt atomic.Int64
 }
@@ -35,6 +37,7 @@ func (c *Client) beginWork(lease *Lease) *leaseWork {
 	}
 	w := &leaseWork{lease: lease, stopped: make(chan struct{}), settled: make(chan struct{})}
 	w.givenUpAt.Store(int64(noTime))
+	w.successor.Store(new(string))
 	c.works[w] = true
 	return w
 }
@@ -49,7 +52,7 @@ func (w *leaseWork) finish() {
 func (w *leaseWork) settle() {
 	if w.mustExpire.Load() {
 		w.lease.expire()
-	} else if err := w.lease.resign(); w.lease.hold.loss() == nil {
+	} else if err := w.lease.resign(*w.successor.Load()); w.lease.hold.loss() == nil {
 		w.releaseErr = err
 	}
 	close(w.settled)

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"os"
-	"strings"
 )
 
 // Credentials has credentials from memory, for [NewWithCredentials]. Each replaces the matching environment variable.
@@ -71,17 +70,24 @@ func (m Credentials) configure(f *tlsFiles) error {
 		f.hasOwnIdentity = len(m.TLS.Certificates) > 0 || m.TLS.GetClientCertificate != nil
 	}
 	if m.CA != nil {
+		bundle, err := pemFromMemory("Credentials.CA", m.CA)
+		if err != nil {
+			return errorf(Misuse, "%w", err)
+		}
 		f.config.RootCAs = x509.NewCertPool()
-		if !f.config.RootCAs.AppendCertsFromPEM(tidyBytes(m.CA)) {
+		if !f.config.RootCAs.AppendCertsFromPEM(bundle) {
 			return errorf(Misuse, "Credentials.CA must have certificates in PEM form; for a path, set CAFile")
 		}
 	}
 	if m.Cert != nil {
-		key := m.Key
-		if key == nil {
-			key = m.Cert
+		cert, certErr := pemFromMemory("Credentials.Cert", m.Cert)
+		key, keyErr := pemFromMemory("Credentials.Key", m.Key)
+		if err := cmp.Or(certErr, keyErr); err != nil {
+			return errorf(Misuse, "%w", err)
+		} else if m.Key == nil {
+			key = cert
 		}
-		pair, err := tls.X509KeyPair(tidyBytes(m.Cert), tidyBytes(key))
+		pair, err := tls.X509KeyPair(cert, key)
 		if err != nil {
 			return errorf(Misuse, "Credentials.Cert and Key must have a certificate and its unencrypted key: %w", err)
 		}
@@ -93,7 +99,11 @@ func (m Credentials) configure(f *tlsFiles) error {
 	return nil
 }
 
-// tidyBytes accepts PEM in all forms that are accepted in a file.
-func tidyBytes(content []byte) []byte {
-	return tidyPEM(strings.ReplaceAll(decode(content), "\ufeff", ""))
+// pemFromMemory accepts PEM in all forms that are accepted in a file.
+func pemFromMemory(option string, content []byte) ([]byte, error) {
+	text, err := decode(option, content)
+	if err != nil {
+		return nil, err
+	}
+	return wholePEM(option, text)
 }

@@ -40,7 +40,7 @@ func (c *Client) Once(ctx context.Context, name string, due time.Time, options O
 	}
 	if err := run.complete(ctx, nil); err != nil {
 		run.hold.setReceived(false)
-		_ = run.resign()
+		_ = run.resign("")
 		return nil, err
 	}
 	return run, nil
@@ -129,11 +129,15 @@ func (l *Lease) complete(ctx context.Context, result *HoldResult) error {
 		l.result.CompareAndSwap(nil, result)
 		return nil
 	}
+	body := object{"token": l.token}
+	if result != nil {
+		body["result"] = result
+	}
+	if nextDue := l.nextDue.Load(); nextDue != nil {
+		body["next"] = object{"dueTime": nextDue}
+	}
 	// A hold that counts as lost here may still last at the cluster, and then saves a second run.
-	err := report(object{"token": l.token}, result, l.nextDue.Load(), func(body object) error {
-		_, err := l.client.transport.unary(ctx, l.client.path(l.name)+"/complete", body)
-		return err
-	})
+	_, err := l.client.transport.unary(ctx, l.client.path(l.name)+"/complete", body)
 	switch failure := details(err); {
 	case err == nil:
 		l.completed.Store(true)
@@ -142,8 +146,6 @@ func (l *Lease) complete(ctx context.Context, result *HoldResult) error {
 	case failure.Reason == "HOLD_ENDED":
 		l.hold.end(failure.endReason)
 		return l.Err()
-	case failure.Status == "UNIMPLEMENTED":
-		failure.Message += "; " + tooOld
 	}
 	return err
 }

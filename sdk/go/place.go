@@ -61,7 +61,7 @@ func (p *place) listen(ctx context.Context, offers chan<- offer) (last *message,
 	}
 	stream.read = func(m *message) (bool, *Error) {
 		p.mayExist = true
-		if cmp.Or(m.Granted, m.Denied, m.Ended) != nil {
+		if cmp.Or(m.Denied, m.Ended) != nil {
 			last = m
 			return true, nil
 		} else if m.Queued == nil && m.Offered == nil {
@@ -92,10 +92,7 @@ func (p *place) pass(shards []wireLease, offers chan<- offer) {
 
 // checkEnd fails unless the request may be sent again after this last message.
 func (p *place) checkEnd(last *message) error {
-	// The request names no wait, so a replica that ignores the shards grants or denies the lease at once.
-	if last.Granted != nil || last.Denied != nil && !p.hasJoined {
-		return errorf(Refused, "the response ignores the shards, so the request is given up: %s", tooOld)
-	} else if last.Denied != nil || last.Ended.Reason == "DETACHED" || last.Ended.Reason == "UNCLAIMED" {
+	if last.Denied != nil || last.Ended.Reason == "DETACHED" || last.Ended.Reason == "UNCLAIMED" {
 		return nil
 	}
 	why := "the cluster removed it"

@@ -15,7 +15,8 @@ func TestAReleaseWithTheContextOfItsOwnHoldReleases(t *testing.T) {
 	lease := must(client.TryAcquire(t.Context(), "own", long))
 	check(lease.Release(lease.Context()))
 	equal(t, must(client.Get(t.Context(), "own")).State, "FREE")
-	_ = client.Election("own", long).Run(t.Context(), func(ctx context.Context, lease *Lease) error {
+	options := OnceOptions{LeaseOptions: long}
+	_, _ = client.RunOnce(t.Context(), "own", time.Unix(1, 0), options, func(ctx context.Context, lease *Lease) error {
 		equal(t, lease.Release(ctx), nil)
 		return nil
 	})

@@ -81,20 +81,20 @@ func TestACancelledWaiterLeavesTheQueue(t *testing.T) {
 func TestAnElectedLeaderIsObservedAndStopsWhenRevoked(t *testing.T) {
 	client := connect(t)
 	election := client.Election("vote", LeaseOptions{Holder: "me", Duration: 5 * time.Second})
-	next := pull(t, election.Observe(t.Context()))
-	equal(t, next(), Leader{})
-	err := election.Run(t.Context(), func(ctx context.Context, lease *Lease) error {
+	next := pull(t, election.ObserveStates(t.Context()))
+	equal(t, next(), LeaderState{Current: true})
+	ctx, shutDown := context.WithCancel(t.Context())
+	defer shutDown()
+	check(election.RunUntil(ctx, func(ctx context.Context, term *Term) error {
 		equal(t, next().Holder, "me")
-		check(lease.Publish(ctx, []byte("here")))
-		equal(t, next(), Leader{"me", lease.Token(), []byte("here")})
-		equal(t, must(client.Revoke(t.Context(), "vote", lease.Token())), true)
+		check(term.Publish(ctx, []byte("here")))
+		equal(t, next().Leader, Leader{"me", term.Token(), []byte("here")})
+		equal(t, must(client.Revoke(t.Context(), "vote", term.Token())), true)
 		<-ctx.Done()
+		equal(t, context.Cause(ctx).(*LostError).Reason, "REVOKED")
 		return nil
-	})
-	var lost *LostError
-	equal(t, errors.As(err, &lost) && lost.Reason == "REVOKED", true)
-	equal(t, next(), Leader{})
-	equal(t, election.Run(t.Context(), func(context.Context, *Lease) error { return os.ErrExist }), os.ErrExist)
+	}, OnStopped(shutDown)))
+	equal(t, next(), LeaderState{Current: true})
 	info := must(client.Get(t.Context(), "vote"))
 	equal(t, []string{info.State, info.Labels["tenure.dev/kind"]}, []string{"FREE", "election"})
 }

@@ -20,7 +20,6 @@ const (
 )
 
 // holderReport tells the cluster with a release why the holder stopped. Its zero value is no report.
-// It travels in a header, because old replicas reject unknown fields but ignore unknown headers.
 type holderReport struct {
 	cause, message string
 	// duration and stopTime are set only after a missed deadline.

@@ -35,7 +35,7 @@ type seenRelease struct {
 	grants int
 }
 
-// mockReplica grants every request. Like an old replica, it ignores the report.
+// mockReplica grants every request.
 type mockReplica struct {
 	client   *Client
 	releases chan seenRelease
@@ -159,7 +159,7 @@ func TestAReportIsASCIIAndItsMessageIsCutBetweenCharacters(t *testing.T) {
 	equal(t, cut.header(), "cause=FAILED&message=a"+strings.Repeat("%C3%A9", 127))
 }
 
-func TestAnOldReplicaGetsOneReleaseWithTheSameBody(t *testing.T) {
+func TestAReleaseHasItsReportInAHeader(t *testing.T) {
 	m := newMockReplica(t)
 	check(m.acquire(t).Release(t.Context()))
 	check(m.client.Close())
@@ -193,7 +193,7 @@ func TestTheReportOfAnExplicitRelease(t *testing.T) {
 	}
 }
 
-func TestTheReportOfRun(t *testing.T) {
+func TestTheReportOfRunOnce(t *testing.T) {
 	secret := errors.New("secret")
 	for want, work := range map[string]func(*mockReplica, *Lease, context.CancelFunc) error{
 		"cause=FINISHED": func(*mockReplica, *Lease, context.CancelFunc) error { return nil },
@@ -218,9 +218,8 @@ func TestTheReportOfRun(t *testing.T) {
 		m := newMockReplica(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		<-goGuarded(func() error {
-			return m.client.Election("a", long).Run(ctx, func(_ context.Context, lease *Lease) error {
-				return work(m, lease, cancel)
-			})
+			return failure(m.client.RunOnce(ctx, "a", time.Unix(1, 0), OnceOptions{LeaseOptions: long},
+				func(_ context.Context, lease *Lease) error { return work(m, lease, cancel) }))
 		})
 		cancel()
 		equal(t, (<-m.releases).header, want)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"strings"
 	"time"
 )
@@ -51,10 +50,7 @@ func (l *Lease) perform(ctx context.Context, work func(context.Context, *Lease) 
 	failure := "panic"
 	defer func() {
 		if failure != "" {
-			l.hold.noteOutcome("FAILED", failure)
-		}
-		if own := l.result.Load(); failure != "" && (own == nil || !own.Failed) {
-			l.SetResult(HoldResult{Failed: true, Message: failure})
+			l.noteFailure(failure)
 		}
 	}()
 	l.mustExpire = l.expireOnPanic
@@ -68,6 +64,14 @@ func (l *Lease) perform(ctx context.Context, work func(context.Context, *Lease) 
 		l.hold.noteOutcome("FINISHED", "")
 	}
 	return err
+}
+
+// noteFailure makes the type of an error the result, unless the work has set a failure itself.
+func (l *Lease) noteFailure(errorType string) {
+	l.hold.noteOutcome("FAILED", errorType)
+	if own := l.result.Load(); own == nil || !own.Failed {
+		l.SetResult(HoldResult{Failed: true, Message: errorType})
+	}
 }
 
 // noteSuccess makes a success the result of work that has returned under the lease. Without failures to end, it would
@@ -85,21 +89,4 @@ func typeName(err error) string {
 		return typeName(inner)
 	}
 	return name
-}
-
-// report sends a release or a completion with a result, and again without one to a replica that is too old for it.
-func report(body object, result *HoldResult, nextDue *time.Time, send func(object) error) error {
-	if result != nil || nextDue != nil {
-		whole := maps.Clone(body)
-		if result != nil {
-			whole["result"] = result
-		}
-		if nextDue != nil {
-			whole["next"] = object{"dueTime": nextDue}
-		}
-		if err := send(whole); !strings.HasSuffix(details(err).Message, tooOld) {
-			return err
-		}
-	}
-	return send(body)
 }

@@ -100,7 +100,7 @@ func (e *Election) campaignWhileHealthy(
 	ctx, cancel := endingWith(ctx, period.standby)
 	defer cancel()
 	var releases sync.WaitGroup
-	lease, err := e.campaign(ctx, request, noTime, &releases)
+	lease, err := e.campaign(ctx, request, &releases)
 	if err == nil {
 		return e.beginWork(lease), period, nil
 	} else if ctx.Err() == nil && e.client.open.Err() == nil {
@@ -113,14 +113,14 @@ func (e *Election) campaignWhileHealthy(
 // announceLeaders calls the callback for each new token until ctx ends.
 func (e *Election) announceLeaders(ctx context.Context, callback func(Leader)) {
 	for newest := uint64(0); ctx.Err() == nil; sleep(ctx, campaignRetryDelay) {
-		for leader, err := range e.Observe(ctx) {
+		for state, err := range e.ObserveStates(ctx) {
 			if ctx.Err() != nil {
 				return
 			} else if err != nil {
-				e.client.transport.warnings.warn("OnNewLeader cannot watch the election, and keeps trying", err)
-			} else if leader.Token > newest {
-				newest = leader.Token
-				e.runCallback("OnNewLeader", func() { callback(leader) }, nil)
+				e.client.transport.warnings.warn("OnNewLeader cannot watch the election; retrying", err)
+			} else if state.Token > newest {
+				newest = state.Token
+				e.runCallback("OnNewLeader", func() { callback(state.Leader) }, nil)
 			}
 		}
 	}

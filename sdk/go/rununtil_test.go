@@ -172,21 +172,38 @@ func TestStuckWorkIsGivenUpAndBlocksTheNextCampaign(t *testing.T) {
 	check(c.CheckHealth(0))
 }
 
-func TestTheStatusIsRightUnderTheOlderCalls(t *testing.T) {
+func TestALeaderThatYieldsKeepsTheLeaseAndSeesItsLoss(t *testing.T) {
 	s := newStage(t)
-	election := s.client.Election("boss", brief)
-	lease := must(election.Campaign(t.Context()))
-	equal(t, election.Status().Token, lease.Token())
-	check(lease.Release(t.Context()))
-	equal(t, election.Status(), tenure.ElectionStatus{State: tenure.ElectionIdle, Terms: 1})
-	matches(t, election.Run(t.Context(), func(context.Context, *tenure.Lease) error {
-		equal(t, election.IsLeader(), true)
-		must(s.Revoke(t.Context(), "boss"))
-		until(t, "the work is overdue", func() bool { return election.CheckHealth(0) != nil })
-		equal(t, election.Status().State, tenure.ElectionStopping)
-		return nil
-	}), tenure.ErrLost)
-	check(election.CheckHealth(0))
+	term := receive(t, s.campaign(lasting).turns)
+	_, isAsked := term.YieldIn()
+	equal(t, []any{isAsked, term.Holder()}, []any{false, s.lease().Holder})
+	must(s.other.Yield(t.Context(), "boss", tenure.YieldOptions{Drain: time.Hour}))
+	check(term.Publish(t.Context(), nil))
+	term.awaitCancellation(t, tenure.ErrYielded)
+	check(term.Publish(t.Context(), nil))
+	left, _ := term.YieldIn()
+	equal(t, []any{left > time.Minute, term.Err(), s.lease().Token}, []any{true, nil, term.Token()})
+
+	lost := term.Lost()
+	must(s.Revoke(t.Context(), "boss"))
+	matches(t, term.Publish(t.Context(), nil), tenure.ErrLost)
+	receive(t, lost)
+	equal(t, term.Err().(*tenure.LostError).Reason, "REVOKED")
+}
+
+func TestALeaderSetsItsResultAndItsSuccessor(t *testing.T) {
+	s := newStage(t)
+	term := receive(t, s.campaign(lasting).turns)
+	s.campaign(lasting)
+	s.awaitWaiters(1)
+	chosen := s.campaign(tenure.LeaseOptions{Holder: "chosen", Duration: time.Hour})
+	s.awaitWaiters(2)
+	result := tenure.HoldResult{Failed: true, Code: 7, Message: "disk full"}
+	term.SetResult(result)
+	term.SetSuccessor("chosen")
+	term.end <- errWork
+	receive(t, chosen.turns)
+	equal(t, s.lease().Results.Last, result)
 }
 
 func TestTheChecksAllocateNothing(t *testing.T) {

@@ -23,16 +23,44 @@ func TestBundlesAreReadWholeHoweverTheyWereSaved(t *testing.T) {
 		strings.TrimSpace(one), "\ufeff" + one, breaks("\n    "), breaks("\r"), breaks(" "),
 		"Köln\n" + breaks(" \r\n\r\n"),
 	} {
-		text := variant + variant + key
-		units := utf16.Encode([]rune(text))
-		big, little := binary.BigEndian, binary.LittleEndian
-		for _, content := range [][]byte{
-			[]byte(text), must(binary.Append(nil, big, units)), must(binary.Append(nil, little, units)),
-			must(binary.Append(nil, big, []rune(text))), must(binary.Append(nil, little, []rune(text))),
-		} {
-			check(os.WriteFile(file, content, 0o600))
-			config := must((&tlsFiles{cert: file}).load())
-			equal(t, len(must(config.GetClientCertificate(nil)).Certificate), 2)
+		check(os.WriteFile(file, []byte(variant+variant+key), 0o600))
+		config := must((&tlsFiles{cert: file}).load())
+		equal(t, len(must(config.GetClientCertificate(nil)).Certificate), 2)
+	}
+}
+
+// rejectsFile checks that no client is made from this content, and that the error names its source.
+func rejectsFile(t *testing.T, content string, configs func(file string) []Config) {
+	t.Helper()
+	file, urls := t.TempDir()+"/saved", []string{"https://127.0.0.1:1"}
+	check(os.WriteFile(file, []byte(content), 0o600))
+	for _, config := range configs(file) {
+		config.URLs = urls
+		err := details(failure(New(config)))
+		equal(t, []any{content, err.Kind, strings.Contains(err.Message, file)}, []any{content, Misuse, true})
+	}
+	equal(t, details(failure(NewWithCredentials(Config{URLs: urls}, Credentials{CA: []byte(content)}))).Kind, Misuse)
+}
+
+func TestAFileThatIsNotUTF8IsRejected(t *testing.T) {
+	text := secret(t, "user-alice.pem") + secret(t, "user-alice.key")
+	wide := string(must(binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune(text)))))
+	for _, content := range []string{wide, "\xff\xfe" + wide, text + wide, "K\xf6ln\n" + text} {
+		rejectsFile(t, content, func(file string) []Config {
+			return []Config{{CAFile: file}, {CertFile: file}, {TokenFile: file}}
+		})
+	}
+}
+
+func TestADamagedBundleIsRejected(t *testing.T) {
+	one, key := secret(t, "user-alice.pem"), secret(t, "user-alice.key")
+	lines := strings.SplitAfter(strings.TrimSpace(one), "\n")
+	for _, damaged := range []string{
+		one[:200], one[1:], one[100:], one[:100] + "!" + one[101:], strings.Replace(one, lines[2], "", 1),
+		lines[0] + lines[len(lines)-1], strings.ReplaceAll(one, "-----", "\u2014"),
+	} {
+		for _, bundle := range []string{one + damaged, damaged + one} {
+			rejectsFile(t, bundle+key, func(file string) []Config { return []Config{{CAFile: file}, {CertFile: file}} })
 		}
 	}
 }

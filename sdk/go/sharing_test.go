@@ -2,10 +2,8 @@ package tenure
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"testing"
-	"time"
 )
 
 func TestACancelledAcquireAllLeavesNoHoldAndNoWaiter(t *testing.T) {
@@ -19,25 +17,6 @@ func TestACancelledAcquireAllLeavesNoHoldAndNoWaiter(t *testing.T) {
 	client.tasks.Wait()
 	equal(t, must(client.Get(t.Context(), "cancel-all-a")).State, "FREE")
 	equal(t, must(client.Get(t.Context(), "cancel-all-b")).Waiters, 0)
-}
-
-func TestAnElectedLeaderThatYieldsHoldsTheLeaseUntilItsWorkHasStopped(t *testing.T) {
-	client := connect(t)
-	var next <-chan *Lease
-	err := client.Election("step-down", long).Run(t.Context(), func(ctx context.Context, lease *Lease) error {
-		next = enqueue(t, client, "step-down", 1)
-		equal(t, must(client.Yield(t.Context(), "step-down", YieldOptions{Drain: time.Hour})), true)
-		// Publishing is a renewal, so it brings the news at once.
-		check(lease.Publish(t.Context(), nil))
-		<-ctx.Done()
-		check(lease.Publish(t.Context(), nil))
-		info := must(client.Get(t.Context(), "step-down"))
-		equal(t, []any{info.Token, *info.YieldIn > time.Minute}, []any{lease.Token(), true})
-		return nil
-	})
-	var lost *LostError
-	equal(t, errors.As(err, &lost) && lost.Reason == "YIELDED", true)
-	equal(t, must(client.Get(t.Context(), "step-down")).Token, (<-next).Token())
 }
 
 func TestAWatchShowsSubleases(t *testing.T) {
@@ -60,12 +39,4 @@ func TestALeaseIsReleasedAlthoughItsSuccessorIsRefused(t *testing.T) {
 	refusal := details(lease.ReleaseTo(t.Context(), strings.Repeat("x", 5000)))
 	equal(t, []any{refusal.Kind, strings.Contains(refusal.Message, "without a successor")}, []any{Misuse, true})
 	equal(t, must(client.Get(t.Context(), "no-heir")).State, "FREE")
-}
-
-func TestAGrantMustRepeatShareAndPriority(t *testing.T) {
-	options, zero := LeaseOptions{Limit: 3, Priority: 5}, 0
-	check(options.checkGrant(LeaseInfo{Number: &zero, Limit: 3, Weight: 1, Priority: 5}))
-	for _, granted := range []LeaseInfo{{Priority: 5}, {Number: &zero, Limit: 3, Weight: 1}} {
-		equal(t, strings.Contains(details(options.checkGrant(granted)).Message, "too old"), true)
-	}
 }

@@ -62,9 +62,7 @@ func (s *supervisor) run(work func(context.Context, *Term) error) (afterTerm, er
 		s.lease.noteSuccess()
 		s.lease.hold.noteOutcome("FINISHED", "")
 	} else if action.then == thenFail && !isClosed(s.lease.hold.yielded) {
-		// The text of the error may contain secrets.
-		s.lease.SetResult(HoldResult{Failed: true, Message: typeName(result.err)})
-		s.lease.hold.noteOutcome("FAILED", typeName(result.err))
+		s.lease.noteFailure(typeName(result.err))
 	}
 	if !action.release {
 		s.work.mustExpire.Store(true)

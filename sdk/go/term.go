@@ -19,6 +19,9 @@ var (
 // Term is one period of leadership under [Election.RunUntil]. To end it, return from the work.
 type Term struct{ work *leaseWork }
 
+// Holder returns the name of this candidate.
+func (t *Term) Holder() string { return t.work.lease.holder }
+
 // Token returns the fencing token, which is larger than those of all earlier terms.
 func (t *Term) Token() uint64 { return t.work.lease.token }
 
@@ -33,6 +36,22 @@ func (t *Term) Remaining() time.Duration {
 	}
 	return t.work.lease.Remaining()
 }
+
+// Err reads the clock, and returns a [*LostError] once the lease is no longer held.
+func (t *Term) Err() error { return t.work.lease.Err() }
+
+// Lost returns a channel that is closed when the lease is no longer held. It is for work that goes on for a while after
+// a shutdown or a yield has cancelled its context.
+func (t *Term) Lost() <-chan struct{} { return t.work.lease.Lost() }
+
+// YieldIn returns what is left of the drain time, and false if nobody has asked this leader to yield.
+func (t *Term) YieldIn() (time.Duration, bool) { return t.work.lease.YieldIn() }
+
+// SetResult sets the result that the release reports.
+func (t *Term) SetResult(result HoldResult) { t.work.lease.SetResult(result) }
+
+// SetSuccessor names the waiter to which the release hands the lease. If none of that name waits, the first is next.
+func (t *Term) SetSuccessor(holder string) { t.work.successor.Store(&holder) }
 
 // Publish replaces the leader's data, as [Lease.Publish] does.
 func (t *Term) Publish(ctx context.Context, data []byte) error {

@@ -62,15 +62,6 @@ func TestRunUntilAndHeartbeatsHaveTheirOwnDefaults(t *testing.T) {
 	}
 }
 
-func TestOnlyConsecutiveRejectionsAddUp(t *testing.T) {
-	var series rejections
-	rejection, outage := &Error{Status: "UNAUTHENTICATED"}, &Error{Status: "UNAVAILABLE"}
-	equal(t, series.add(5, rejection), 0)
-	equal(t, series.add(9, rejection), 4)
-	equal(t, series.add(10, outage), 0)
-	equal(t, series.add(20, rejection), 0)
-}
-
 func TestALossMatchesNeitherItsCauseNorACancellation(t *testing.T) {
 	lost := error(&LostError{Reason: "NOT_RENEWED", Cause: errorf(NotApplied, "%w", context.Canceled)})
 	equal(t, []any{errors.Is(lost, ErrLost), errors.Is(lost, context.Canceled), errors.As(lost, new(*Error))},

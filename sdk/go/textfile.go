@@ -2,7 +2,8 @@ package tenure
 
 import (
 	"bytes"
-	"encoding/binary"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -10,7 +11,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
-	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // maxFileBytes is many times the size of a bundle with all public authorities.
@@ -20,10 +21,11 @@ var (
 	// secretLike matches a key or a token that was given in place of a path.
 	secretLike = regexp.MustCompile(`[\r\n]|-----|^(tnr_|eyJ|LS0tLS)[^/]{16}|^[\w+=-]{32,}$|^M[\w+/=]{60,}$`)
 	pemMark    = regexp.MustCompile(`-----(BEGIN|END) [A-Z0-9 ]+-----`)
+	// anyMark also matches what is left of a damaged mark.
+	anyMark = regexp.MustCompile(`-----(BEGIN|END)|(BEGIN|END) CERTIFICATE`)
 )
 
-// readText returns the text of a file as any editor or shell saves it, without byte order marks. Its errors name the
-// option, and never show the content.
+// readText returns the text of a file. Its errors name the option and the file, and never show the content.
 func readText(option, path string) (string, error) {
 	var content []byte
 	file, err := os.Open(path)
@@ -39,36 +41,20 @@ func readText(option, path string) (string, error) {
 	} else if len(content) > maxFileBytes {
 		return "", fmt.Errorf("%s %s has more than %d MiB: use another file", option, path, maxFileBytes>>20)
 	}
-	// The command copy of Windows ends a file with Ctrl-Z.
-	return strings.TrimRight(strings.ReplaceAll(decode(content), "\ufeff", ""), "\x1a"), nil
+	return decode(option+" "+path, content)
 }
 
-// decode reads UTF-8, the UTF-16 of Windows PowerShell, or UTF-32. Credentials are ASCII, so the zeros of the first
-// character tell the encoding if there is no byte order mark.
-func decode(content []byte) string {
-	begins := func(at int, with string) bool {
-		return len(content) > at && bytes.HasPrefix(content[at:], []byte(with))
+// decode returns UTF-8 text without its byte order mark. NULs are valid UTF-8, but come from a wider encoding.
+func decode(source string, content []byte) (string, error) {
+	if !utf8.Valid(content) || bytes.IndexByte(content, 0) >= 0 {
+		return "", fmt.Errorf("%s is not UTF-8 text: save it as UTF-8, not as UTF-16", source)
 	}
-	var order binary.ByteOrder = binary.LittleEndian
-	if begins(0, "\x00") || begins(0, "\xfe\xff") {
-		order = binary.BigEndian
-	} else if !begins(1, "\x00") && !begins(0, "\xff\xfe") {
-		return string(content)
-	}
-	// Decode cannot fail, because the content fills each slice.
-	if begins(0, "\x00\x00") || begins(2, "\x00\x00") {
-		characters := make([]rune, len(content)/4)
-		_, _ = binary.Decode(content, order, characters)
-		return string(characters)
-	}
-	units := make([]uint16, len(content)/2)
-	_, _ = binary.Decode(content, order, units)
-	return string(utf16.Decode(units))
+	return strings.TrimPrefix(string(content), "\ufeff"), nil
 }
 
-// tidyPEM puts each mark on a line of its own, and removes indentation. The parser of PEM would otherwise skip a
-// section without a word, and a bundle would so lose an authority.
-func tidyPEM(text string) []byte {
+// wholePEM returns PEM of which the standard library skips nothing. That library silently drops a block that is
+// indented, joined to another or damaged, so a bundle would lose a CA.
+func wholePEM(source, text string) ([]byte, error) {
 	var tidy []byte
 	isBreak := func(r rune) bool { return r == '\r' || r == '\n' }
 	for line := range strings.FieldsFuncSeq(pemMark.ReplaceAllString(text, "\n$0\n"), isBreak) {
@@ -76,5 +62,19 @@ func tidyPEM(text string) []byte {
 			tidy = append(append(tidy, line...), '\n')
 		}
 	}
-	return tidy
+	blocks := 0
+	for block, rest := pem.Decode(tidy); block != nil; block, rest = pem.Decode(rest) {
+		blocks++
+		if !strings.HasSuffix(block.Type, "CERTIFICATE") && block.Type != "PKCS7" {
+			continue
+		} else if block.Type != "CERTIFICATE" || len(block.Headers) > 0 {
+			return nil, fmt.Errorf("PEM block %d of %s must be a plain CERTIFICATE: convert it", blocks, source)
+		} else if _, err := x509.ParseCertificate(block.Bytes); err != nil {
+			return nil, fmt.Errorf("PEM block %d of %s is not a valid certificate: %w", blocks, source, err)
+		}
+	}
+	if len(anyMark.FindAllIndex(tidy, -1)) != 2*blocks {
+		return nil, fmt.Errorf("%s has a damaged PEM block: repair or remove it", source)
+	}
+	return tidy, nil
 }

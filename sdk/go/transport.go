@@ -29,7 +29,7 @@ const userAgent = "tenure-go/0.2.0"
 
 const unreachable = "no replica serves a call"
 
-var errSilent = errors.New("the replica did not answer in time")
+var errSilent = errors.New("the replica did not respond in time")
 
 // transport sends calls to one replica until that fails, and then to the next.
 type transport struct {
@@ -263,7 +263,7 @@ func (t *transport) exchange(
 	for heard := false; ; heard = true {
 		var answer message
 		if err := decoder.Decode(&answer); err != nil {
-			return heard, errorf(OutcomeUnknown, "the answer broke off: %w", err)
+			return heard, errorf(OutcomeUnknown, "the response was cut off: %w", err)
 		}
 		if answer.Error != nil || answer.Header == nil {
 			return heard, parseError(response.StatusCode, []byte(`{"error":`+string(answer.Error)+`}`))
@@ -333,7 +333,7 @@ func (t *transport) send(
 	case errors.As(err, &wrong):
 		return nil, errorf(NotApplied, "%w", wrong)
 	case connected.Load() != nil && connected.Load().closedAtOnce.Load():
-		return nil, errorf(OutcomeUnknown, "the connection was closed without an answer, "+
+		return nil, errorf(OutcomeUnknown, "the connection was closed without a response, "+
 			"so check that the port is listen.kube of a running replica: %w", err)
 	case connected.Load() != nil:
 		return nil, errorf(OutcomeUnknown, "%w", err)

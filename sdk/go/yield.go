@@ -45,9 +45,6 @@ func (c *Client) Yield(ctx context.Context, name string, options YieldOptions) (
 		read:       func(m *message) (bool, *Error) { answer = m; return true, nil },
 		overwrites: options.Successor != "",
 	})
-	if failure := details(err); failure.Status == "UNIMPLEMENTED" {
-		failure.Message += "; " + tooOld
-	}
 	return err == nil && answer.YieldingToken != 0, err
 }
 

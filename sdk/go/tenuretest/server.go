@@ -46,7 +46,7 @@ func New() (*Server, error) {
 	binary := cmp.Or(os.Getenv("TENURED"), "tenured")
 	process, err := startProcess(binary)
 	if err != nil {
-		return nil, fmt.Errorf("tenuretest: cannot start %s: %w; install tenured 0.1.5 or later with `cargo install "+
+		return nil, fmt.Errorf("tenuretest: cannot start %s: %w; install tenured with `cargo install "+
 			"--locked --path server` in a checkout of Tenure, or set TENURED to the path of that binary", binary, err)
 	}
 	return &Server{process: process}, nil

@@ -28,15 +28,17 @@ func main() {
 	}
 	election := client.Election(os.Args[3], tenure.LeaseOptions{Holder: os.Args[4], Duration: duration})
 	for ; ; time.Sleep(reportInterval) {
-		lease, err := election.Campaign(context.Background())
-		for ; err == nil; err = lease.Err() {
-			// The wall clock is read first, so that a pause between the two readings cannot lengthen the claim.
-			wall := time.Now().UnixMicro()
-			if left := lease.Remaining().Microseconds(); left > 0 {
-				fmt.Println("LEADS", wall, wall+left, lease.Token())
-			}
-			time.Sleep(reportInterval)
-		}
-		log.Print(err)
+		log.Print(election.RunUntil(context.Background(), report))
 	}
+}
+
+func report(_ context.Context, term *tenure.Term) error {
+	for ; term.IsLeader(); time.Sleep(reportInterval) {
+		// The wall clock is read first, so that a pause between the two readings cannot lengthen the claim.
+		wall := time.Now().UnixMicro()
+		if left := term.Remaining().Microseconds(); left > 0 {
+			fmt.Println("LEADS", wall, wall+left, term.Token())
+		}
+	}
+	return nil
 }

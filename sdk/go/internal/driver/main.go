@@ -45,12 +45,10 @@ type command struct {
 }
 
 func (c command) options() tenure.LeaseOptions {
-	options := tenure.LeaseOptions{Holder: c.Holder, Duration: millis(c.Duration)}
-	set(&options, fields{
-		"Reclaim": c.Reclaim, "Limit": c.Limit, "Weight": c.Weight, "Shared": c.Shared, "Priority": c.Priority,
-		"PreemptAfter": delay(c.PreemptAfter), "Drain": delay(c.Drain),
-	})
-	return options
+	return tenure.LeaseOptions{
+		Holder: c.Holder, Duration: millis(c.Duration), Reclaim: c.Reclaim, Limit: c.Limit, Weight: c.Weight,
+		Shared: c.Shared, Priority: c.Priority, PreemptAfter: delay(c.PreemptAfter), Drain: delay(c.Drain),
+	}
 }
 
 type answer = map[string]any
@@ -58,12 +56,14 @@ type answer = map[string]any
 type driver struct {
 	client *tenure.Client
 	leases map[string]*tenure.Lease
-	// groups has values of the type *tenure.ShardGroup.
-	groups map[string]any
+	groups map[string]*tenure.ShardGroup
+	terms  map[string]*keptTerm
 }
 
 func main() {
-	d := driver{leases: map[string]*tenure.Lease{}, groups: map[string]any{}}
+	d := driver{
+		leases: map[string]*tenure.Lease{}, groups: map[string]*tenure.ShardGroup{}, terms: map[string]*keptTerm{},
+	}
 	for commands := json.NewDecoder(os.Stdin); ; {
 		var c command
 		if err := commands.Decode(&c); err == io.EOF {
@@ -85,7 +85,6 @@ func main() {
 }
 
 func (d *driver) run(c command, result answer) (err error) {
-	defer failIfLacking(&err)
 	ctx, lease := context.Background(), d.leases[c.Name]
 	waiting, cancel := context.WithTimeout(ctx, millis(c.Wait))
 	defer cancel()
@@ -103,18 +102,17 @@ func (d *driver) run(c command, result answer) (err error) {
 	case c.Do == "acquire":
 		lease, err = d.client.TryAcquire(ctx, c.Name, c.options())
 	case c.Do == "campaign":
-		lease, err = d.client.Election(c.Name, c.options()).Campaign(ctx)
+		return d.campaign(c, result)
 	case c.Do == "lead":
 		return d.lead(ctx, c)
 	case c.Do == "lead_once":
 		return d.leadOnce(ctx, c)
 	case c.Do == "acquire_all" && c.Wait > 0:
-		return d.acquireAll(waiting, "AcquireAll", c.Leases, result)
+		return d.acquireAll(waiting, d.client.AcquireAll, c.Leases, result)
 	case c.Do == "acquire_all":
-		return d.acquireAll(ctx, "TryAcquireAll", c.Leases, result)
+		return d.acquireAll(ctx, d.client.TryAcquireAll, c.Leases, result)
 	case c.Do == "yield":
-		options := fields{"Drain": delay(c.Drain), "Successor": c.Successor}
-		err, _ = call(d.client, "Yield", ctx, c.Name, options)[1].(error)
+		_, err = d.client.Yield(ctx, c.Name, tenure.YieldOptions{Drain: delay(c.Drain), Successor: c.Successor})
 		return err
 	case c.Do == "results":
 		return d.results(ctx, c.Name, result)
@@ -126,27 +124,18 @@ func (d *driver) run(c command, result answer) (err error) {
 		return d.once(waiting, c, result)
 	case c.Do == "once" || c.Do == "run_once":
 		return d.once(ctx, c, result)
+	case d.terms[c.Name] != nil:
+		return d.terms[c.Name].use(waiting, c, result)
 	case lease != nil:
 		return use(waiting, lease, c, result)
 	default:
 		return fmt.Errorf("the driver cannot do %q now", c.Do)
 	}
 	if err == nil {
+		delete(d.terms, cmp.Or(c.As, c.Name))
 		d.leases[cmp.Or(c.As, c.Name)], result["token"], result["number"] = lease, lease.Token(), number(lease)
 	}
 	return err
-}
-
-func (d *driver) lead(ctx context.Context, c command) error {
-	election := d.client.Election(c.Name, c.options())
-	err := election.Run(ctx, func(ctx context.Context, lease *tenure.Lease) error {
-		<-ctx.Done()
-		return c.work(ctx, lease)
-	})
-	if lost := new(*tenure.LostError); !errors.As(err, lost) {
-		return err
-	}
-	return election.Run(ctx, func(context.Context, *tenure.Lease) error { return nil })
 }
 
 // use runs a command for a lease that the driver keeps.
@@ -155,18 +144,18 @@ func use(waiting context.Context, lease *tenure.Lease, c command, result answer)
 	case c.Do == "held":
 		result["held"] = lease.Err() == nil
 	case c.Do == "release" && c.Successor != "":
-		err, _ = call(lease, "ReleaseTo", context.Background(), c.Successor)[0].(error)
+		err = lease.ReleaseTo(context.Background(), c.Successor)
 	case c.Do == "release":
 		err = lease.Release(context.Background())
 	case c.Do == "set_result":
-		call(lease, "SetResult", fields{"Failed": c.Fail, "Code": c.Code, "Message": c.Message})
+		lease.SetResult(tenure.HoldResult{Failed: c.Fail, Code: c.Code, Message: c.Message})
 	case c.Do == "complete":
-		err, _ = call(lease, "Complete", context.Background())[0].(error)
+		err = lease.Complete(context.Background())
 	case c.Do == "yielding":
-		result["requested"] = isClosed(waiting, call(lease, "YieldRequested")[0].(<-chan struct{}))
+		result["requested"] = isClosed(waiting, lease.YieldRequested())
 		result["yield_in_ms"] = nil
-		if left := call(lease, "YieldIn"); left[1] == true {
-			result["yield_in_ms"] = left[0].(time.Duration).Milliseconds()
+		if left, isAsked := lease.YieldIn(); isAsked {
+			result["yield_in_ms"] = left.Milliseconds()
 		}
 	case c.Do == "lost":
 		result["lost"], result["reason"] = isClosed(waiting, lease.Lost()), nil
@@ -179,28 +168,28 @@ func use(waiting context.Context, lease *tenure.Lease, c command, result answer)
 	return err
 }
 
-func (d *driver) acquireAll(ctx context.Context, method string, requests []command, result answer) error {
-	arguments, tokens := []any{ctx}, []uint64{}
-	for _, request := range requests {
-		arguments = append(arguments, fields{"Name": request.Name, "Options": request.options()})
+func (d *driver) acquireAll(
+	ctx context.Context, acquire func(context.Context, ...tenure.LeaseRequest) ([]*tenure.Lease, error),
+	commands []command, result answer,
+) error {
+	requests, tokens := []tenure.LeaseRequest{}, []uint64{}
+	for _, c := range commands {
+		requests = append(requests, tenure.LeaseRequest{Name: c.Name, Options: c.options()})
 	}
-	results := call(d.client, method, arguments...)
-	for i, lease := range results[0].([]*tenure.Lease) {
-		d.leases[cmp.Or(requests[i].As, requests[i].Name)], tokens = lease, append(tokens, lease.Token())
+	leases, err := acquire(ctx, requests...)
+	for i, lease := range leases {
+		d.leases[cmp.Or(commands[i].As, commands[i].Name)], tokens = lease, append(tokens, lease.Token())
 	}
 	result["tokens"] = tokens
-	err, _ := results[1].(error)
 	return err
 }
 
 func (d *driver) subleases(name string, result answer) error {
-	options, holders := tenure.ListOptions{}, []answer{}
-	set(&options, fields{"SubleasesOf": name})
-	leases, _, err := d.client.List(context.Background(), options)
+	holders := []answer{}
+	leases, _, err := d.client.List(context.Background(), tenure.ListOptions{SubleasesOf: name})
 	for _, lease := range leases {
 		if lease.State == "HELD" {
-			number, weight := get(lease, "Number"), get(lease, "Weight")
-			holders = append(holders, answer{"number": number, "holder": lease.Holder, "weight": weight})
+			holders = append(holders, answer{"number": lease.Number, "holder": lease.Holder, "weight": lease.Weight})
 		}
 	}
 	result["holders"] = holders
@@ -210,9 +199,9 @@ func (d *driver) subleases(name string, result answer) error {
 func (d *driver) connect(c command, result answer) (err error) {
 	config := tenure.Config{
 		URLs: c.URLs, Timeout: millis(c.Timeout), CAFile: c.CA, CertFile: c.Cert, KeyFile: c.Key,
-		BearerToken: c.Token, TokenFile: c.TokenFile,
+		BearerToken: c.Token, TokenFile: c.TokenFile, Discovery: c.Discovery,
+		NoStandbyConnection: c.Standby != nil && !*c.Standby,
 	}
-	set(&config, fields{"Discovery": c.Discovery, "NoStandbyConnection": c.Standby != nil && !*c.Standby})
 	d.client, err = tenure.New(config)
 	result["shown"] = fmt.Sprintf("%+v", d.client)
 	return err
@@ -262,12 +251,20 @@ func isClosed(waiting context.Context, signal <-chan struct{}) bool {
 	}
 }
 
+// number returns the number of a sublease, or nil.
+func number(lease *tenure.Lease) any {
+	if number, isSublease := lease.Number(); isSublease {
+		return number
+	}
+	return nil
+}
+
 // delay translates an option that may be missing or 0.
 func delay(number *float64) time.Duration {
 	if number == nil {
 		return 0
 	}
-	return cmp.Or(millis(*number), atOnce)
+	return cmp.Or(millis(*number), tenure.AtOnce)
 }
 
 func millis(number float64) time.Duration { return time.Duration(math.Round(number * 1e6)) }

@@ -3,12 +3,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"os"
 	"os/signal"
-	"reflect"
 	"runtime"
 	"strings"
 	"sync"
@@ -20,18 +18,10 @@ import (
 
 var step = 10 * time.Millisecond
 
-// runUntil runs the election with the new call. It is nil in a build with an SDK that lacks that call.
-var runUntil func(ctx context.Context, a *app, election *tenure.Election) error
-
-// sendHeartbeats runs a heartbeat until ctx ends. It is nil in the same builds as runUntil.
-var sendHeartbeats func(ctx context.Context, client *tenure.Client, node string, duration time.Duration) error
-
 type app struct {
-	fault    string
-	options  tenure.LeaseOptions
-	duration time.Duration
-	// slowStop is the time that the work takes to return in the fault slow-stop.
-	slowStop   time.Duration
+	fault      string
+	options    tenure.LeaseOptions
+	duration   time.Duration
 	fillHeap   sync.Once
 	background sync.WaitGroup
 }
@@ -46,13 +36,6 @@ func isOpen(channel <-chan struct{}) bool {
 }
 
 func printWorking(token uint64) { fmt.Println("working", time.Now().UnixMicro(), token) }
-
-func (a *app) olderWork(ctx context.Context, lease *tenure.Lease) error {
-	held := lease.Context()
-	return a.work(ctx, lease.Token(), func() bool {
-		return held.Err() == nil || isOpen(lease.Lost()) || lease.Err() == nil || lease.Remaining() > 0
-	})
-}
 
 // work leads for one term. isLeader calls all leadership checks other than those of ctx.
 func (a *app) work(ctx context.Context, token uint64, isLeader func() bool) error {
@@ -96,29 +79,18 @@ func (a *app) work(ctx context.Context, token uint64, isLeader func() bool) erro
 	}
 	if a.fault == "slow-stop" {
 		fmt.Println("stopping")
-		time.Sleep(a.slowStop)
+		time.Sleep(a.duration / 4)
 	}
 	return nil
 }
 
-// observe uses reflection for the method that the SDK of an earlier release lacks.
-func observe(ctx context.Context, election *tenure.Election, isReleased bool) error {
+func observe(ctx context.Context, election *tenure.Election) error {
 	fmt.Println("observing")
-	method := reflect.ValueOf(election).MethodByName("ObserveStates")
-	if isReleased || !method.IsValid() {
-		for leader, err := range election.Observe(ctx) {
-			if err != nil {
-				return err
-			}
-			fmt.Println("sees", time.Now().UnixMicro(), leader.Token)
-		}
-		return nil
-	}
-	for state, err := range method.Call([]reflect.Value{reflect.ValueOf(ctx)})[0].Seq2() {
-		if !err.IsNil() {
-			return err.Interface().(error)
-		} else if state.FieldByName("Current").Bool() {
-			fmt.Println("sees", time.Now().UnixMicro(), state.FieldByName("Token").Uint())
+	for state, err := range election.ObserveStates(ctx) {
+		if err != nil {
+			return err
+		} else if state.Current {
+			fmt.Println("sees", time.Now().UnixMicro(), state.Token)
 		} else {
 			fmt.Println("unknown", time.Now().UnixMicro())
 		}
@@ -126,11 +98,10 @@ func observe(ctx context.Context, election *tenure.Election, isReleased bool) er
 	return nil
 }
 
-// reportGuard prints each change of Guarded in the status. It uses reflection, because earlier releases lack both.
+// reportGuard prints each change of Guarded in the status.
 func reportGuard(election *tenure.Election) {
-	status := reflect.ValueOf(election).MethodByName("Status")
-	for shown := false; status.IsValid(); time.Sleep(10 * time.Millisecond) {
-		if guarded := status.Call(nil)[0].FieldByName("Guarded"); guarded.IsValid() && guarded.Bool() != shown {
+	for shown := false; ; time.Sleep(10 * time.Millisecond) {
+		if election.Status().Guarded != shown {
 			shown = !shown
 			fmt.Println(map[bool]string{true: "guarded", false: "unguarded"}[shown])
 		}
@@ -158,9 +129,8 @@ func (a *app) lock(ctx context.Context, client *tenure.Client, name string) erro
 }
 
 func main() {
-	calls := strings.Join(os.Args[min(6, len(os.Args)):], " ")
-	if len(os.Args) < 6 || calls != "" && calls != "older" && calls != "released" {
-		log.Fatal("usage: election-app URLS NAME HOLDER DURATION_MS FAULT [older|released]")
+	if len(os.Args) != 6 {
+		log.Fatal("usage: election-app URLS NAME HOLDER DURATION_MS FAULT")
 	}
 	// With one processor, blocking work competes with the SDK's own goroutines.
 	runtime.GOMAXPROCS(1)
@@ -177,36 +147,31 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	a := &app{fault: os.Args[5], duration: duration, slowStop: duration / 2}
+	a := &app{fault: os.Args[5], duration: duration}
 	options := tenure.LeaseOptions{Holder: os.Args[3]}
 	if duration != 15*time.Second {
 		options.Duration = duration
 	}
-	if option := reflect.ValueOf(&options).Elem().FieldByName("ExpireOnPanic"); option.IsValid() {
-		option.SetBool(calls == "older")
-	}
 	a.options = options
-	if err := a.run(client, client.Election(os.Args[2], options), calls); err != nil {
+	if err := a.run(client, client.Election(os.Args[2], options)); err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println("shut down")
 }
 
-func (a *app) run(client *tenure.Client, election *tenure.Election, calls string) error {
+func (a *app) run(client *tenure.Client, election *tenure.Election) error {
 	defer a.background.Wait()
 	defer client.Close()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	if a.fault == "observe" {
-		if err := observe(ctx, election, calls == "released"); ctx.Err() == nil {
+		if err := observe(ctx, election); ctx.Err() == nil {
 			return err
 		}
 		return nil
 	}
-	if a.fault == "heartbeat" && sendHeartbeats == nil {
-		return errors.New("this SDK has no heartbeats")
-	} else if a.fault == "heartbeat" {
-		return sendHeartbeats(ctx, client, os.Args[2], a.duration)
+	if a.fault == "heartbeat" {
+		return beatUntilShutdown(ctx, client, os.Args[2], a.duration)
 	}
 	if a.fault == "close" {
 		a.background.Add(1)
@@ -224,18 +189,5 @@ func (a *app) run(client *tenure.Client, election *tenure.Election, calls string
 	} else if os.Getenv("TENURE_GUARD") != "" {
 		go reportGuard(election)
 	}
-	if calls == "" && runUntil == nil {
-		return errors.New("this SDK has no RunUntil: add the argument older or released")
-	} else if calls == "" {
-		return runUntil(ctx, a, election)
-	}
-	for ctx.Err() == nil {
-		err := election.Run(ctx, a.olderWork)
-		if errors.Is(err, tenure.ErrClosed) {
-			break
-		} else if ctx.Err() == nil && !errors.As(err, new(*tenure.LostError)) {
-			return fmt.Errorf("the election has ended: %v", err)
-		}
-	}
-	return nil
+	return leadUntilShutdown(ctx, a, election)
 }

@@ -11,8 +11,6 @@ import (
 	tenure "tenure.dev/sdk/go"
 )
 
-func init() { runUntil, sendHeartbeats = leadUntilShutdown, beatUntilShutdown }
-
 func beatUntilShutdown(ctx context.Context, client *tenure.Client, node string, duration time.Duration) error {
 	heartbeat, err := client.Heartbeat(node, tenure.HeartbeatOptions{Duration: duration})
 	if err != nil {
@@ -23,7 +21,6 @@ func beatUntilShutdown(ctx context.Context, client *tenure.Client, node string, 
 }
 
 func leadUntilShutdown(ctx context.Context, a *app, election *tenure.Election) error {
-	a.slowStop = a.duration / 4
 	var options []tenure.RunOption
 	if a.fault == "sick" {
 		options = append(options, tenure.HealthCheck(checkSickFile))
