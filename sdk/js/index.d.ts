@@ -111,17 +111,13 @@ export type WorkerOptions = Pick<
   'holder' | 'durationMs' | 'stopBeforeMs' | 'reclaim' | 'data' | 'labels' | 'drainMs' | 'guarded'
 >;
 
-/** The settings of work that the SDK runs under a lease. */
-export interface WorkOptions {
+/** The settings of a run. */
+export interface OnceOptions extends Omit<LeaseOptions, 'limit' | 'weight' | 'shared'> {
   /**
    * With false, the lease is left to expire if the work throws or rejects, and its reason is WORK_FAILED. By default it
    * is released at once, so a successor can start while other parts of that work are in the middle of a step.
    */
   releaseOnError?: boolean;
-}
-
-/** The settings of a run. */
-export interface OnceOptions extends WorkOptions, Omit<LeaseOptions, 'limit' | 'weight' | 'shared'> {
   /** Completes the run before the work, so that nobody repeats it after a crash. */
   atMostOnce?: boolean;
 }
@@ -282,9 +278,9 @@ export class Client {
   tryAcquireAll(requests: readonly LeaseRequest[], options?: Abortable): Promise<Lease[]>;
   /**
    * Prepares a candidate, and sends nothing. No two candidates may have the same holder name. A `signal` among the
-   * options counts for those calls of the candidate that have none.
+   * options is the default for `leader` and `observeStates`.
    */
-  election(name: string, options?: LeaseOptions | (LeaseOptions & WorkOptions)): Election;
+  election(name: string, options?: LeaseOptions): Election;
   /**
    * Starts the heartbeat of a node in the background, and returns without waiting for the cluster. The default name is
    * that of the host. The heartbeat keeps the process alive until it is stopped.
@@ -472,6 +468,16 @@ export interface Term {
   check(): void;
   /** Replaces the data that others see (at most 4 KiB), and keeps the token. */
   publish(data: string | Uint8Array, options?: Abortable): Promise<void>;
+  /** Is fulfilled when the lease is no longer held, for work that goes on for a while after a shutdown or a yield. */
+  readonly lost: Promise<LeaseLostError>;
+  /** Reads the clock, and returns how long the term lasts if no renewal succeeds. */
+  remainingMs(): number;
+  /** Returns what is left of the drain time, or nothing if nobody has asked this leader to yield. */
+  yieldInMs(): number | undefined;
+  /** Sets the result that the release reports. Work that rejects is followed by no release. */
+  setResult(result: HoldResult): void;
+  /** Names the waiter to which the release hands the lease. If none of that name waits, the first is next. */
+  setSuccessor(holder: string): void;
 }
 
 /** The options of {@link Election.runUntil}. An error of a callback is only a warning. */
@@ -624,23 +630,9 @@ export interface Election {
    * Use it for a liveness probe: a standby passes it, and so does a candidate that cannot reach the cluster.
    */
   checkHealth(toleranceMs?: number): void;
-  /** Waits until this candidate leads, also while no replica answers. Releasing the lease resigns. */
-  campaign(options?: Abortable): Promise<Lease>;
   /**
-   * Campaigns, calls `work` once, and resigns when it has settled. It must stop when its signal is aborted, which
-   * happens with the signal of the call, with the end of the hold, and when the elected leader is asked to yield.
-   * Rejects with a {@link LeaseLostError} if the hold ended or yielded first. The reason for a yield is YIELDED.
-   * Work that is a generator function is refused, because that would run after the release.
-   */
-  run<T>(work: (signal: AbortSignal, lease: Lease) => T | Promise<T>, options?: Abortable): Promise<T>;
-  /**
-   * Yields the present elected leader, and then each change of it or of its data. Null means that nobody leads. Throws
-   * the kind "not_applied" if no replica served it within the timeout.
-   */
-  observe(options?: Abortable): AsyncGenerator<Leader | null, void>;
-  /**
-   * Like `observe`, but outlasts any outage, and also yields a state when contact is lost or restored. Quick changes
-   * may come as one.
+   * Yields the current leader, and then a state whenever the leader or its data changes, or contact is lost or
+   * restored. Quick changes may come as one. It keeps reconnecting during an outage.
    */
   observeStates(options?: Abortable): AsyncGenerator<LeaderState, void>;
 }
@@ -672,7 +664,7 @@ export class LeaseLostError extends Error {
    * group was closed with `keep`, or else one of the cluster, such as "REVOKED" or "PREEMPTED".
    */
   readonly reason: string;
-  /** The error that the work of {@link Client.runOnce} or {@link Election.run} threw after the loss, if any. */
+  /** The error that the work of {@link Client.runOnce} threw after the loss, if any. */
   readonly errors?: readonly unknown[];
 }
 

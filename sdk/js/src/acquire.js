@@ -6,7 +6,7 @@ import { Hold, termsOf, unclaimedHold } from './hold.js';
 import { renewCall } from './keeper.js';
 import { Lease } from './lease.js';
 import { unlessAborted } from './signals.js';
-import { checkGrant, standingOf } from './standing.js';
+import { standingOf } from './standing.js';
 import { first } from './transport.js';
 import { base64, leaseInfo, millis, seconds } from './wire.js';
 
@@ -108,7 +108,6 @@ async function request(target, body, terms, onQueued, registration) {
     if (answer.granted) {
       const { lease, validFor } = answer.granted;
       const granted = leaseInfo(lease);
-      checkGrant(body, granted);
       if (!target.claimFirst) hold = unclaimedHold(granted.token, terms, millis(validFor), attemptSent, now());
       hold ??= await claim(target, answer.granted, terms, sent);
       hold?.askToYield(attemptSent, lease.yieldIn);
@@ -130,7 +129,7 @@ async function request(target, body, terms, onQueued, registration) {
 }
 
 function check({ granted, queued, denied, ended }) {
-  if (!(granted || queued || denied || ended)) throw new Error('the answer is neither a grant nor a denial');
+  if (!(granted || queued || denied || ended)) throw new Error('the response is neither a grant nor a denial');
 }
 
 /** Renews a grant if the cluster demands it, or if little of it is left. Returns nothing if the grant is over. */

@@ -6,8 +6,6 @@ import { sleep } from './signals.js';
 import { quoted, warn } from './warnings.js';
 
 const RETRY_DELAY_MS = 500;
-/** The time for which `campaign` and `run` wait for new credentials. Kubernetes may need 90 s to update a secret. */
-export const CREDENTIAL_WAIT_MS = 120_000;
 
 /** @typedef {import('./hold.js').Hold} Hold */
 
@@ -20,13 +18,13 @@ export class Candidate {
   #guard;
   /** False if the guard had no room for the newest request. */
   #isRegistered = true;
-  #campaigns = 0;
+  #isCampaigning = false;
   #terms = 0;
   /** @type {Error | undefined} */
   #lastError;
   #wasAccepted = false;
-  /** @type {WeakRef<Hold>[]} There are several only if stuck work has outlived its term. */
-  #holds = [];
+  /** @type {Hold | undefined} That of the last term. No term begins before its work has ended. */
+  #hold;
 
   /**
    * @param {string} name
@@ -43,67 +41,64 @@ export class Candidate {
   };
 
   /**
-   * Waits until this candidate leads. Once the cluster has accepted it, rejected credentials are retried for a time.
+   * Waits until this candidate leads. Once the cluster has accepted it, rejected credentials are retried.
    * @param {(onAccepted: () => void) => Promise<Lease>} acquire
-   * @param {AbortSignal | undefined} signal
-   * @param {number} credentialWaitMs
+   * @param {AbortSignal} signal
    * @returns {Promise<Lease>}
    */
-  async campaign(acquire, signal, credentialWaitMs) {
-    /** @type {number | undefined} */
-    let rejectedSince;
+  async campaign(acquire, signal) {
+    let hasWarned = false;
     const noteAccepted = () => {
-      rejectedSince = this.#lastError = undefined;
+      hasWarned = false;
+      this.#lastError = undefined;
       this.#wasAccepted = true;
     };
-    this.#campaigns++;
+    this.#isCampaigning = true;
     try {
       for (;;) {
         try {
           const lease = await acquire(noteAccepted);
           noteAccepted();
           this.#terms++;
-          this.#holds = [...this.#working(), Lease.holdOf(lease)].map((hold) => new WeakRef(hold));
+          this.#hold = Lease.holdOf(lease);
           return lease;
         } catch (thrown) {
           const error = Object(thrown);
-          if (!signal?.aborted) this.#lastError = error;
+          if (!signal.aborted) this.#lastError = error;
           if (!isTemporary(error)) {
             if (error.status !== 'UNAUTHENTICATED' || !this.#wasAccepted) throw thrown;
-            if (rejectedSince === undefined) warn(`the candidate for ${quoted(this.#name)} retries: ${error.message}`);
-            rejectedSince ??= now();
-            if (now() - rejectedSince >= credentialWaitMs) throw thrown;
+            if (!hasWarned) warn(`the candidate for ${quoted(this.#name)} retries: ${error.message}`);
+            hasWarned = true;
           }
         }
         await sleep(RETRY_DELAY_MS, signal);
       }
     } finally {
-      this.#campaigns--;
+      this.#isCampaigning = false;
     }
   }
 
   /** @returns {import('../index.d.ts').ElectionStatus} */
   status() {
-    const hold = this.#working().at(-1);
+    const hold = this.#working();
     const remainingMs = hold?.remaining(now()) ?? 0;
     const guarded = this.#isRegistered && Boolean(this.#guard?.isGuarded);
     const status = { token: undefined, remainingMs, terms: this.#terms, lastError: this.#lastError, guarded };
     if (remainingMs > 0) return { ...status, state: 'leading', token: hold?.token };
-    if (this.#campaigns > 0) return { ...status, state: 'campaigning' };
+    if (this.#isCampaigning) return { ...status, state: 'campaigning' };
     if (hold) return { ...status, state: 'stopping' };
     return { ...status, state: this.isUnhealthy ? 'unhealthy' : 'idle' };
   }
 
   /** @param {number} toleranceMs */
   checkHealth(toleranceMs) {
-    for (const { token, deadline } of this.#working()) {
-      const overdueMs = now() - deadline;
-      if (overdueMs > toleranceMs) throw new StuckLeaderError(token, overdueMs);
-    }
+    const hold = this.#working();
+    const overdueMs = hold ? now() - hold.deadline : 0;
+    if (overdueMs > toleranceMs) throw new StuckLeaderError(hold?.token, overdueMs);
   }
 
-  /** Returns the holds whose work may still run. A lease to which nothing refers has none. */
+  /** Returns the hold whose work is running, if there is one. */
   #working() {
-    return this.#holds.flatMap((reference) => reference.deref() ?? []).filter((hold) => !hold.hasWorkEnded);
+    return this.#hold?.hasWorkEnded ? undefined : this.#hold;
   }
 }

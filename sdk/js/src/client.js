@@ -6,9 +6,9 @@ import { now } from './clock.js';
 import { configure } from './config.js';
 import { Contact, statesOf } from './contact.js';
 import { Election } from './election.js';
-import { misuse, ofNewCall } from './errors.js';
+import { misuse } from './errors.js';
 import { ShardGroup } from './group.js';
-import { Guard, ON_REGISTERED, WITHOUT_GUARD } from './guard.js';
+import { Guard, WITHOUT_GUARD } from './guard.js';
 import { Heartbeat } from './heartbeat.js';
 import { Keeper } from './keeper.js';
 import { Nodes } from './nodes.js';
@@ -188,7 +188,7 @@ export class Client {
 
   async revoke(name, token, options) {
     const { signal } = checkOptions('revoke', options);
-    if (!(Number.isSafeInteger(token) && token > 0)) throw misuse('token must name the hold to revoke: get shows it');
+    if (!(Number.isSafeInteger(token) && token > 0)) throw misuse('token must be a fencing token: get shows it');
     return 'revokedToken' in (await this.#transport.unary(`${this.#path(name)}/revoke`, { token }, signal));
   }
 
@@ -206,13 +206,9 @@ export class Client {
         if (error?.kind !== 'refused') throw error;
       });
     }
-    try {
-      const body = { token, drain: delayOf(drainMs), successor: successor || undefined };
-      const call = { path: () => `${path}/yield`, body, signal, overwrites: Boolean(successor) };
-      return 'yieldingToken' in (await first(this.#transport.run(call)));
-    } catch (error) {
-      throw ofNewCall(error);
-    }
+    const body = { token, drain: delayOf(drainMs), successor: successor || undefined };
+    const call = { path: () => `${path}/yield`, body, signal, overwrites: Boolean(successor) };
+    return 'yieldingToken' in (await first(this.#transport.run(call)));
   }
 
   ref() {
@@ -273,7 +269,6 @@ export class Client {
   #prepare(name, options, given, wait, dueTime) {
     const [target, plan] = [this.#targetOf(name, given), planOf(options)];
     plan.body.dueTime = dueTime;
-    plan.onRegistered = given[ON_REGISTERED];
     if (dueTime) plan.kind = 'run';
     return { name, acquire: (signal, onRelease) => acquire({ ...target, wait, signal, onRelease }, plan) };
   }

@@ -52,12 +52,12 @@ function checkedUrls(list, needsTls) {
     // A password may have commas, so that any item of such a list may be a part of it.
     const shown = /[@?#]|:[^\d/:\]]/.test(list.replaceAll(/\[[\da-f:.]*\]/gi, '')) ? `number ${at + 1}` : `"${url}"`;
     if (!/^https?:\/\//.test(url) || !URL.canParse(url)) {
-      const escapes = list.includes('@') ? ', and the signs in a password must be percent-encoded' : '';
+      const escapes = list.includes('@') ? ', and special characters in a password must be percent-encoded' : '';
       throw misuse(`the URL ${shown} must have the form http://host:port or https://host:port${escapes}`);
     }
     const { username, password, pathname, search, hash } = new URL(url);
     if ((pathname + search + hash).includes('@') || !canDecode(username + password)) {
-      throw misuse(`the signs in the password of the URL ${shown} must be percent-encoded`);
+      throw misuse(`special characters in the password of the URL ${shown} must be percent-encoded`);
     }
     if (needsTls && !url.startsWith('https:')) {
       throw misuse(`tokens and certificates need TLS: begin the URL ${shown} with https://`);

@@ -91,13 +91,27 @@ export class Certificates {
  * @returns {string}
  */
 function certificatesIn(file, bytes) {
-  const blocks = pemBlocks(decode(bytes)).filter(({ label }) => label.endsWith('CERTIFICATE'));
-  const pem = blocks.map((block) => block.pem).join('');
+  // DER begins with a sequence of a long length, which no text does.
+  if (bytes[0] === 0x30 && bytes[1] >= 0x80 && bytes[1] <= 0x83) {
+    const certificate = parsed(file, bytes);
+    if (certificate.raw.length < bytes.length) throw new Error(`${file.name} has data after its certificate: use PEM`);
+    return certificate.toString();
+  }
+  const blocks = pemBlocks(file.name, bytes).filter(({ label }) => label.endsWith('CERTIFICATE') || label === 'PKCS7');
+  if (blocks.length === 0) throw new Error(`${file.name} has no certificate in PEM`);
+  for (const { pem } of blocks) parsed(file, pem);
+  return blocks.map(({ pem }) => pem).join('');
+}
+
+/**
+ * @param {Source} file
+ * @param {string | Uint8Array} certificate
+ */
+function parsed(file, certificate) {
   try {
-    const first = new X509Certificate(pem || bytes);
-    return pem || first.toString();
+    return new X509Certificate(certificate);
   } catch {
-    throw new Error(`${file.name} has ${pem ? 'a damaged certificate' : 'no certificate in PEM'}`);
+    throw new Error(`${file.name} has a damaged certificate`);
   }
 }
 
@@ -107,7 +121,7 @@ function certificatesIn(file, bytes) {
  * @returns {{ export: (options: object) => string }}
  */
 function keyIn(file, bytes) {
-  const block = pemBlocks(decode(bytes)).find(({ label }) => label.endsWith('PRIVATE KEY'));
+  const block = pemBlocks(file.name, bytes).find(({ label }) => label.endsWith('PRIVATE KEY'));
   if (!block) throw new Error(`${file.name} has no private key in PEM: set keyFile to the file that has it, or keyPem`);
   if (block.label.startsWith('ENCRYPTED') || block.pem.includes('Proc-Type:')) {
     throw new Error(`the key in ${file.name} is encrypted: save it without a password, with "openssl pkey"`);
@@ -132,7 +146,7 @@ export function tokenSource(bearerToken, tokenFile) {
     return () => token;
   }
   const file = new NamedFile('tokenFile', tokenFile);
-  const read = () => checkedToken(file.name, decode(file.read()));
+  const read = () => checkedToken(file.name, decode(file.name, file.read()));
   let [token, failure] = [read(), ''];
   return () => {
     try {

@@ -1,17 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { planOf, uniqueHolder } from './acquire.js';
-import { beginCallback } from './callbacks.js';
-import { Candidate, CREDENTIAL_WAIT_MS } from './candidate.js';
+import { Candidate } from './candidate.js';
 import { now } from './clock.js';
 import { Contact } from './contact.js';
 import { misuse } from './errors.js';
-import { ON_REGISTERED } from './guard.js';
-import { Lease, resign } from './lease.js';
-import { ABORTABLE, checkOptions, ELECTION, isSignal, RUN_UNTIL } from './options.js';
-import { noteException } from './result.js';
+import { ABORTABLE, checkOptions, isSignal, LEASE, RUN_UNTIL } from './options.js';
 import { runUntil } from './run-until.js';
-import { checkedBy, link } from './signals.js';
-import { checkWork, throwIfLost } from './work.js';
+import { checkWork } from './work.js';
 
 export class Election {
   #client;
@@ -19,20 +14,21 @@ export class Election {
   #options;
   /** The options as the program gave them. */
   #given;
-  #releaseOnError;
   #watchStates;
   /** The parts of the client that are not public. */
   #internals;
   #candidate;
 
   constructor(client, name, given, internals) {
-    const { holder = uniqueHolder(), labels, releaseOnError, ...options } = checkOptions('election', given, ELECTION);
+    if (given?.releaseOnError !== undefined) {
+      throw misuse('an election always lets its lease expire after an error: leave releaseOnError out');
+    }
+    const { holder = uniqueHolder(), labels, ...options } = checkOptions('election', given, LEASE);
     if (options.reclaim) throw misuse('an election cannot reclaim, as two candidates would lead: leave reclaim out');
     if (options.limit || options.weight || options.shared) {
-      throw misuse('an election has one elected leader: leave limit, weight and shared out');
+      throw misuse('an election has one leader: leave limit, weight and shared out');
     }
     this.#given = given;
-    this.#releaseOnError = releaseOnError ?? true;
     this.#client = client;
     this.#watchStates = internals.watchStates;
     this.#internals = internals;
@@ -88,69 +84,6 @@ export class Election {
     this.#candidate.checkHealth(toleranceMs);
   }
 
-  async campaign(options) {
-    const signal = this.#signalOf('campaign', options);
-    const acquire = (onAccepted) => {
-      const onQueued = (position) => {
-        onAccepted();
-        this.#options.onQueued?.(position);
-      };
-      const onRegistered = this.#candidate.noteRegistered;
-      return this.#client.acquire(this.#name, { ...this.#options, onQueued, signal, [ON_REGISTERED]: onRegistered });
-    };
-    return this.#candidate.campaign(acquire, signal, CREDENTIAL_WAIT_MS);
-  }
-
-  async run(work, options = {}) {
-    const outer = this.#signalOf('run', options);
-    checkWork(work);
-    const lease = await this.campaign({ signal: outer });
-    const { signal, unlink } = link(outer, lease.signal, lease.yieldSignal);
-    const endCallback = beginCallback(lease);
-    let mustExpire = false;
-    let hasReturned = false;
-    try {
-      signal.throwIfAborted();
-      mustExpire = !this.#releaseOnError;
-      const result = await work(checkedBy(signal, () => lease.remainingMs()), lease);
-      mustExpire = false;
-      hasReturned = true;
-      Lease.noteSuccess(lease);
-      checkWanted(lease);
-      return result;
-    } catch (error) {
-      throwIfLost(lease.signal, error);
-      throwIfLost(lease.yieldSignal, error);
-      noteException(lease, error, signal);
-      throw error;
-    } finally {
-      Lease.holdOf(lease).reporter.noteWork(hasReturned, outer);
-      const ending = mustExpire ? Lease.leaveToExpire(lease) : resign(lease);
-      endCallback();
-      await ending;
-      unlink();
-    }
-  }
-
-  async *observe(options) {
-    const signal = this.#signalOf('observe', options);
-    let last;
-    for (;;) {
-      let isFirst = true;
-      try {
-        for await (const { events } of this.#client.watch({ name: this.#name, sendInitial: true, signal })) {
-          for (const next of isFirst && events.length === 0 ? [null] : events.map(leaderAfter)) {
-            if (!isDeepStrictEqual(next, last)) yield next;
-            last = next;
-          }
-          isFirst = false;
-        }
-      } catch (error) {
-        if (error?.status !== 'OUT_OF_RANGE' || signal?.aborted) throw error;
-      }
-    }
-  }
-
   async *observeStates(options) {
     const signal = this.#signalOf('observeStates', options);
     const contact = new Contact(now());
@@ -171,12 +104,6 @@ export class Election {
       }
     }
   }
-}
-
-/** Throws a LeaseLostError if the hold is over, or if its holder is asked to yield. */
-function checkWanted(lease) {
-  lease.check();
-  lease.yieldSignal.throwIfAborted();
 }
 
 function leaderAfter({ type, lease: { state, holder, token, holderData } }) {

@@ -7,10 +7,6 @@ const STATUS_NAMES = [
   'INTERNAL', 'UNAVAILABLE', 'DATA_LOSS', 'UNAUTHENTICATED',
 ];
 
-export const TOO_OLD = 'the replica is too old for this, so upgrade the cluster';
-/** The words with which released replicas refuse a field that they do not know. */
-const UNKNOWN_FIELD = /unrecognized field name|no such parameter/;
-
 export class TenureError extends Error {
   name = 'TenureError';
 
@@ -36,7 +32,7 @@ export class LeaseLostError extends Error {
 
   constructor(reason, cause) {
     const isAsked = reason === 'YIELDED' || reason === 'UNHEALTHY';
-    super(`${isAsked ? 'the holder must step down' : 'the hold is over'}: ${reason}`, cause && { cause });
+    super(`${isAsked ? 'the holder must step down' : 'the lease is no longer held'}: ${reason}`, cause && { cause });
     this.reason = reason;
   }
 }
@@ -45,7 +41,7 @@ export class StillRunningError extends Error {
   name = 'StillRunningError';
 
   constructor(election) {
-    super(`the work of the leader of ${JSON.stringify(election)} did not stop when told to: end this process`);
+    super(`the work of the leader of ${JSON.stringify(election)} was cancelled but is still running: end this process`);
   }
 }
 
@@ -61,10 +57,6 @@ export class StuckLeaderError extends Error {
 
 export const misuse = (message, cause) => new TenureError('misuse', message, { cause });
 export const isTemporary = (error) => error?.kind === 'not_applied' || error?.kind === 'outcome_unknown';
-
-/** Returns the error to throw for the failure of a call that replicas of an earlier release lack. */
-export const ofNewCall = (error) =>
-  error?.status === 'UNIMPLEMENTED' ? new TenureError(error.kind, `${error.message}; ${TOO_OLD}`, error) : error;
 
 /** Returns what the final error of a write means after an attempt whose outcome is unknown. */
 export function afterDoubt(error) {
@@ -94,7 +86,6 @@ function kindOf(status, reason, retryAfterMs) {
 /** Makes the error that a replica has described, for a call or for the data of a renewal. */
 export function replicaError({ code, status = STATUS_NAMES[code], reason, message, retryDelay, endReason }) {
   const retryAfterMs = millis(retryDelay);
-  if (status === 'INVALID_ARGUMENT' && UNKNOWN_FIELD.test(message)) message += `; ${TOO_OLD}`;
   return new TenureError(kindOf(status, reason, retryAfterMs), message, { status, reason, retryAfterMs, endReason });
 }
 
@@ -107,5 +98,6 @@ export function parseMessage(httpStatus, text) {
   const retryDelay = details.find((detail) => detail.retryDelay)?.retryDelay;
   if (reason) throw replicaError({ ...message.error, reason, retryDelay, endReason: metadata?.reason });
   const advice = httpStatus < 500 ? `: check the URL, and ${PORT_ADVICE}` : '';
-  throw new TenureError('outcome_unknown', `the answer with HTTP status ${httpStatus} is not from a replica${advice}`);
+  const problem = `the response with HTTP status ${httpStatus} is not from a replica`;
+  throw new TenureError('outcome_unknown', problem + advice);
 }

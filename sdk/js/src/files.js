@@ -1,40 +1,42 @@
-// Reads files as any editor or shell saves them. No message shows what is in a file.
+// Reads the files of credentials. No message shows what is in a file.
+import { isUtf8 } from 'node:buffer';
 import { readFileSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 
 /** PEM, also in base64, a token of `tenured token`, or a JSON Web Token. */
 const SECRET = /-----BEGIN|\n|^LS0tLS1CRUdJTi|^tnr_[\w-]{32,}$|^eyJ[\w-]+\.[\w-]+\.[\w-]*$/;
 
+/** This also matches what is left of a damaged mark. */
+const PEM_MARKS = /-----(BEGIN|END)|(BEGIN|END) CERTIFICATE/g;
+
 /**
- * Returns the text of a file in UTF-8, UTF-16 or UTF-32, without byte order marks. Windows PowerShell writes UTF-16.
+ * Returns UTF-8 text without its byte order mark.
+ * @param {string} source The name for the error.
  * @param {Uint8Array} bytes
  * @returns {string}
  */
-export function decode(bytes) {
-  const copy = Buffer.from(bytes);
-  // Without a mark, the zeros of the first character tell the encoding.
-  const start = copy.toString('hex', 0, 4);
-  const width = /^(fffe0000|0000feff|..000000|000000..)/.test(start) ? 4 : /^(fffe|feff|..00|00..)/.test(start) ? 2 : 1;
-  const units = copy.subarray(0, copy.length - (copy.length % width));
-  if (width > 1 && /^(00|feff)/.test(start)) units[width === 4 ? 'swap32' : 'swap16']();
-  const character = (/** @type {number} */ at) => String.fromCodePoint(Math.min(units.readUInt32LE(at * 4), 0x10ffff));
-  const text =
-    width === 4
-      ? Array.from({ length: units.length / 4 }, (_, at) => character(at)).join('')
-      : units.toString(width === 2 ? 'utf16le' : 'utf8');
-  // `copy a + b` of Windows ends a file with Ctrl-Z.
-  return (text.endsWith('\x1a') ? text.slice(0, -1) : text).replaceAll('\ufeff', '');
+export function decode(source, bytes) {
+  // NULs are valid UTF-8, but come from a wider encoding.
+  if (!isUtf8(bytes) || bytes.includes(0)) {
+    throw new Error(`${source} is not UTF-8 text: save it as UTF-8, not as UTF-16`);
+  }
+  return new TextDecoder().decode(bytes);
 }
 
 /**
- * Returns the blocks of a PEM text, without the text around them and without indentation. OpenSSL skips a block whose
- * mark does not begin a line, so a bundle would lose an authority without a word.
- * @param {string} text
+ * Returns the blocks of a PEM file, without the text around them and without indentation. OpenSSL silently skips a
+ * block that is indented, joined to another or damaged, so a bundle would lose a CA.
+ * @param {string} source The name for the error.
+ * @param {Uint8Array} bytes
  * @returns {{ label: string, pem: string }[]}
  */
-export function pemBlocks(text) {
-  const blocks = text.matchAll(/-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----).)*)-----END \1-----/gs);
-  return [...blocks].map(([, label, body]) => {
+export function pemBlocks(source, bytes) {
+  const text = decode(source, bytes);
+  const blocks = [...text.matchAll(/-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----).)*)-----END \1-----/gs)];
+  if ((text.match(PEM_MARKS) ?? []).length !== 2 * blocks.length) {
+    throw new Error(`${source} has a damaged PEM block: repair or remove it`);
+  }
+  return blocks.map(([, label, body]) => {
     const lines = body.split(/[\r\n]/).map((line) => line.trim());
     return { label, pem: `-----BEGIN ${label}-----\n${lines.filter(Boolean).join('\n')}\n-----END ${label}-----\n` };
   });

@@ -20,8 +20,6 @@ const CONSEQUENCE = 'leases of this process expire as usual after a crash';
 
 /** The internal option of a client that ignores TENURE_GUARD. */
 export const WITHOUT_GUARD = Symbol('withoutGuard');
-/** The internal option of an acquire that takes the `onRegistered` of its plan. */
-export const ON_REGISTERED = Symbol('onRegistered');
 
 /** @type {Map<string, Guard>} */
 const guards = new Map();

@@ -1,10 +1,10 @@
 import { once } from 'node:events';
 import { now } from './clock.js';
-import { misuse, ofNewCall, rejectionOf, TenureError } from './errors.js';
+import { misuse, rejectionOf, TenureError } from './errors.js';
 import { renewCall } from './keeper.js';
 import { ABORTABLE, checkOptions, dueTimeOf, RELEASE } from './options.js';
 import { jsonOf, reporters } from './report.js';
-import { checkResult, report, results, SUCCESS } from './result.js';
+import { checkResult, results, SUCCESS } from './result.js';
 import { checkedBy, delayed, link, unlessAborted } from './signals.js';
 import { first } from './transport.js';
 import { described, quoted, warn } from './warnings.js';
@@ -22,12 +22,12 @@ const MAX_REPORT_WAIT_MS = 500;
 const isRefusal = (error) => ['misuse', 'refused'].includes(error?.kind);
 
 /** Releases a lease after its work. If no replica confirms that, it is repeated in the background. */
-export async function resign(lease) {
+export async function resign(lease, successor = '') {
   const hold = Lease.holdOf(lease);
   hold.hasWorkEnded = true;
   if (hold.mustExpire) return;
   const signal = lease.remainingMs() === 0 && hold.isLost ? AbortSignal.timeout(LOST_RELEASE_TIMEOUT_MS) : undefined;
-  await Lease.releaseUntil(lease, signal).catch((error) => {
+  await Lease.releaseUntil(lease, signal, successor).catch((error) => {
     warn(`the release of ${quoted(lease.name)} has failed, so others may have to wait for it: ${described(error)}`);
     Lease.abandonAfter(lease, error);
   });
@@ -173,13 +173,12 @@ export class Lease {
   }
 
   async #sendCompletion(result, signal) {
-    const send = (fields) => this.#transport.unary(`${this.#path}/complete`, { token: this.token, ...fields }, signal);
     try {
       // A hold that counts as lost here may still last at the cluster, and then saves a second run.
-      await report({ result, next: this.#next }, send);
+      await this.#transport.unary(`${this.#path}/complete`, { token: this.token, result, next: this.#next }, signal);
       this.#isCompleted = true;
     } catch (error) {
-      if (error?.reason !== 'HOLD_ENDED') throw ofNewCall(error);
+      if (error?.reason !== 'HOLD_ENDED') throw error;
       this.#hold.registration?.drop();
       this.#hold.end(error.endReason);
       this.check();
@@ -207,9 +206,9 @@ export class Lease {
   }
 
   /** Releases a lease that is no shard, and stops as soon as the signal is aborted. */
-  static releaseUntil(lease, signal) {
+  static releaseUntil(lease, signal, successor) {
     lease.#end();
-    return lease.#track(lease.#sendRelease(lease.#releaseCall(signal)));
+    return lease.#track(lease.#sendRelease(lease.#releaseCall(signal), successor));
   }
 
   /**
@@ -270,7 +269,7 @@ export class Lease {
 
   async #sendRelease(call, successor) {
     const result = results.get(this);
-    const send = (body) => report({ result }, (fields) => this.#sendOnce({ ...call, body: { ...body, ...fields } }));
+    const send = (body) => this.#sendOnce({ ...call, body: { ...body, result } });
     try {
       await send(successor ? { ...call.body, successor } : call.body);
     } catch (error) {

@@ -120,8 +120,6 @@ export const ONCE = { ...TERMS, ...QUEUE, atMostOnce: flag, releaseOnError: flag
 /** @type {Checks} */
 export const LEASE = { ...HOLD, ...ABORTABLE };
 /** @type {Checks} */
-export const ELECTION = { ...LEASE, releaseOnError: flag };
-/** @type {Checks} */
 export const RUN_UNTIL = {
   onStopped: callback,
   onNewLeader: callback,

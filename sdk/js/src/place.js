@@ -1,7 +1,7 @@
 // Follows the request with which a worker stays in its group.
 import { randomUUID } from 'node:crypto';
 import { MAX_QUEUE_SILENCE_MS, register } from './acquire.js';
-import { isTemporary, TenureError, TOO_OLD } from './errors.js';
+import { isTemporary, TenureError } from './errors.js';
 import { sleep } from './signals.js';
 
 /** The time within which a request that has ended is sent again. */
@@ -10,7 +10,6 @@ const REJOIN_DELAY_MS = 250;
 /** @typedef {{ number: number, token: number }} Offer The grant of a shard that is not claimed yet. */
 /**
  * @typedef {object} Answer
- * @property {object} [granted]
  * @property {object} [queued]
  * @property {object} [denied]
  * @property {{ reason: string }} [ended]
@@ -106,11 +105,7 @@ export class Place {
    * Throws unless the request may be sent again after this last message.
    * @param {Answer} answer
    */
-  #end({ granted, denied, ended }) {
-    // The request names no wait, so a replica that ignores the shards grants or denies the lease at once.
-    if (granted || (denied && !this.#hasJoined)) {
-      throw new TenureError('refused', `the response ignores the shards, so the request is given up: ${TOO_OLD}`);
-    }
+  #end({ ended }) {
     if (ended && !['DETACHED', 'UNCLAIMED'].includes(ended.reason)) {
       const { reason } = ended;
       const why =
@@ -123,8 +118,8 @@ export class Place {
 }
 
 /** @param {Answer} answer */
-function check({ granted, queued, denied, ended, offered }) {
-  if (!(granted || queued || denied || ended || offered)) {
+function check({ queued, denied, ended, offered }) {
+  if (!(queued || denied || ended || offered)) {
     throw new Error('the response is neither a queue position nor an offer');
   }
 }

@@ -61,7 +61,7 @@ export class Renewal {
     const left = Math.max(...this.#holds.map((hold) => hold.remaining(at)));
     if (left === 0) return this.#ended.abort();
     if (at >= this.#hedgeDue()) {
-      const message = `${this.#lanes[0].route?.endpoint.label}: the replica did not answer in time`;
+      const message = `${this.#lanes[0].route?.endpoint.label}: the replica did not respond in time`;
       this.#noteFailure(new TenureError('outcome_unknown', message));
       this.#hedges.shift();
       // Further lanes would only multiply the retries of attempts that fail at once.

@@ -1,5 +1,4 @@
-// The holder report, which tells the cluster with each release why the holder stopped. It travels in a header, because
-// old replicas reject unknown fields but ignore unknown headers.
+// The holder report, which tells the cluster with each release why the holder stopped.
 
 const MAX_MESSAGE_BYTES = 256;
 /** A holder that notices its loss later than this was paused. */

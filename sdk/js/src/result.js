@@ -1,5 +1,5 @@
 // Tells the cluster how the work of a hold went.
-import { misuse, TOO_OLD } from './errors.js';
+import { misuse } from './errors.js';
 import { reporterOf } from './report.js';
 
 /** @typedef {import('../index.d.ts').HoldResult} HoldResult */
@@ -48,18 +48,4 @@ export function noteException(lease, thrown, signal) {
   const message = isTimeout ? 'TimeoutError' : typeOf(error);
   lease.setResult({ failed: true, message });
   reporterOf(lease).failure = message;
-}
-
-/**
- * Sends a release or a completion with a result, and again without one to a replica that is too old for it.
- * @param {{ result?: HoldResult, next?: { dueTime: string } }} fields
- * @param {(fields: object) => Promise<unknown>} send
- */
-export async function report(fields, send) {
-  try {
-    await send(fields);
-  } catch (error) {
-    if (!((fields.result || fields.next) && error instanceof Error && error.message.includes(TOO_OLD))) throw error;
-    await send({});
-  }
 }

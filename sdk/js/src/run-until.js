@@ -77,7 +77,7 @@ async function campaign({ candidate, acquire }, shutdown, health) {
     try {
       await unlessAborted(candidate.lastWork, signal);
       candidate.isUnhealthy = !health.hasPassed;
-      if (health.hasPassed) return await candidate.campaign((accepted) => acquire(signal, accepted), signal, Infinity);
+      if (health.hasPassed) return await candidate.campaign((accepted) => acquire(signal, accepted), signal);
       await once(health, 'change', { signal });
     } catch (error) {
       if (!signal.aborted) throw error;

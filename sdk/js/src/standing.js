@@ -1,5 +1,5 @@
 // Translates the options with which a request shares a lease and competes for it.
-import { misuse, TenureError, TOO_OLD } from './errors.js';
+import { misuse } from './errors.js';
 import { seconds } from './wire.js';
 
 /**
@@ -8,7 +8,6 @@ import { seconds } from './wire.js';
  * @property {number} [priority]
  * @property {string} [preemptAfter]
  * @property {string} [drain]
- * @property {string} [dueTime]
  */
 
 /**
@@ -18,8 +17,7 @@ import { seconds } from './wire.js';
 export const delayOf = (ms) => (typeof ms === 'number' ? seconds(Math.floor(ms)) : undefined);
 
 /**
- * Returns the fields for checked options. Those that are not set stay undefined and are not sent, because a replica of
- * an earlier release refuses them.
+ * Returns the fields for checked options. Those that are not set stay undefined and are not sent.
  * @param {import('../index.d.ts').LeaseOptions} options
  * @returns {Standing}
  */
@@ -36,21 +34,4 @@ export function standingOf({ limit, weight, shared, reclaim, priority, preemptAf
     preemptAfter: delayOf(preemptAfterMs),
     drain: delayOf(drainMs),
   };
-}
-
-/**
- * Throws unless a grant repeats the share, the priority and the due time of its request.
- * @param {Standing} request
- * @param {{ number?: number, limit: number, weight: number, priority: number, dueTime?: Date }} granted
- */
-export function checkGrant({ share, priority, dueTime }, granted) {
-  if (share && (granted.number === undefined || granted.limit !== share.limit || granted.weight !== share.weight)) {
-    throw new TenureError('refused', `the grant ignores limit or shared, so it is given up: ${TOO_OLD}`);
-  }
-  if (priority && granted.priority !== priority) {
-    throw new TenureError('refused', `the grant ignores priority, so it is given up: ${TOO_OLD}`);
-  }
-  if (dueTime && granted.dueTime?.getTime() !== Date.parse(dueTime)) {
-    throw new TenureError('refused', `the grant ignores the due time, so it is given up: ${TOO_OLD}`);
-  }
 }

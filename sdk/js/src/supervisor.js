@@ -1,7 +1,7 @@
 // Runs the work of one term: tells the policy what happens, and carries out its decisions.
 import { beginCallback } from './callbacks.js';
 import { MAX_SLEEP_MS, now } from './clock.js';
-import { LeaseLostError } from './errors.js';
+import { LeaseLostError, misuse } from './errors.js';
 import { Lease, resign } from './lease.js';
 import { STOP_CAUSES } from './report.js';
 import { typeOf } from './result.js';
@@ -27,6 +27,7 @@ export class Supervisor {
   #cancel = new AbortController();
   #isCancelled = false;
   #isAborted = false;
+  #successor = '';
   /** @type {Outcome | undefined} */
   #outcome;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -82,7 +83,15 @@ export class Supervisor {
       signal: checkedBy(this.#cancel.signal, () => lease.remainingMs()),
       isLeader: () => lease.remainingMs() > 0,
       check: () => lease.check(),
+      lost: lease.lost,
+      remainingMs: () => lease.remainingMs(),
+      yieldInMs: () => lease.yieldInMs(),
       publish: lease.publish.bind(lease),
+      setResult: lease.setResult.bind(lease),
+      setSuccessor: (/** @type {unknown} */ holder) => {
+        if (typeof holder !== 'string') throw misuse('the successor must be the holder name of a waiter');
+        this.#successor = holder;
+      },
     });
     try {
       await work(term);
@@ -159,7 +168,7 @@ export class Supervisor {
     } else {
       hold.reporter.noteWork(true);
       Lease.noteSuccess(lease);
-      ending = resign(lease);
+      ending = resign(lease, this.#successor);
     }
     // Parts of the work that were not awaited must stop too.
     this.#cancel.abort(hold.signal.reason);

@@ -265,7 +265,7 @@ export class Transport {
     const abort = () => request.destroy(response ? undefined : new Error('the call was aborted'));
     const expire = () => {
       const silent = endpoint.awaitsName ? 'the name server' : 'the replica';
-      (response ?? request).destroy(new Error(`${silent} did not answer in time`));
+      (response ?? request).destroy(new Error(`${silent} did not respond in time`));
     };
     try {
       let token = this.#config.token(timeoutMs);
@@ -296,7 +296,7 @@ export class Transport {
         yield message;
         timer = setTimeout(expire, call.maxSilenceMs);
       }
-      throw new Error('the answer broke off');
+      throw new Error('the response was cut off');
     } catch (cause) {
       const fault = cause instanceof TenureError ? undefined : wrongSetting(cause);
       const kind = connected && !fault ? 'outcome_unknown' : 'not_applied';

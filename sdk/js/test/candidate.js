@@ -16,17 +16,17 @@ function wallMicros() {
   return Date.now() * 1000;
 }
 
-for (;;) {
-  try {
-    for (const lease = await election.campaign(); ; lease.check()) {
-      // The wall clock is read first, so that a pause between the two readings cannot lengthen the claim.
-      const wall = wallMicros();
-      const left = Math.floor(lease.remainingMs() * 1000);
-      if (left > 0) console.log(`LEADS ${wall} ${wall + left} ${lease.token}`);
-      await setTimeout(REPORT_INTERVAL_MS);
-    }
-  } catch (error) {
-    console.error(String(error));
+async function report(term) {
+  while (term.isLeader()) {
+    // The wall clock is read first, so that a pause between the two readings cannot lengthen the claim.
+    const wall = wallMicros();
+    const left = Math.floor(term.remainingMs() * 1000);
+    if (left > 0) console.log(`LEADS ${wall} ${wall + left} ${term.token}`);
     await setTimeout(REPORT_INTERVAL_MS);
   }
+}
+
+for (;;) {
+  await election.runUntil(new AbortController().signal, report).catch((error) => console.error(String(error)));
+  await setTimeout(REPORT_INTERVAL_MS);
 }

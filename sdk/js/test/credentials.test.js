@@ -40,21 +40,19 @@ describe('credentials', { concurrency: 4 }, () => {
     lease.check();
   });
 
-  for (const call of ['campaign', 'runUntil']) {
-    test(`${call} survives a late token, but a newcomer fails at once`, async (t) => {
-      const lead = (election) => (call === 'campaign' ? election.campaign() : election.runUntil(t.signal, () => {}));
-      let present = token;
-      const client = connect(t, { bearerToken: () => present });
-      const election = client.election(`late-${call.toLowerCase()}`);
-      await (await lead(election))?.release();
-      present = 'wrong';
-      await until(() => client.get('a').then(() => false, (error) => error.status === 'UNAUTHENTICATED'));
-      const standby = lead(election);
-      await until(() => election.status().lastError?.status === 'UNAUTHENTICATED');
-      await assert.rejects(lead(client.election('newcomer')), { reason: 'CREDENTIALS_INVALID' });
-      present = token;
-      await standby;
-      assert.deepEqual([election.status().terms, election.status().lastError], [2, undefined]);
-    });
-  }
+  test('a candidate survives a late token, but a newcomer fails at once', async (t) => {
+    const lead = (election) => election.runUntil(t.signal, () => {});
+    let present = token;
+    const client = connect(t, { bearerToken: () => present });
+    const election = client.election('late');
+    await lead(election);
+    present = 'wrong';
+    await until(() => client.get('a').then(() => false, (error) => error.status === 'UNAUTHENTICATED'));
+    const standby = lead(election);
+    await until(() => election.status().lastError?.status === 'UNAUTHENTICATED');
+    await assert.rejects(lead(client.election('newcomer')), { reason: 'CREDENTIALS_INVALID' });
+    present = token;
+    await standby;
+    assert.deepEqual([election.status().terms, election.status().lastError], [2, undefined]);
+  });
 });

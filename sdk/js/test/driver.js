@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { setTimeout } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import { Client, LeaseLostError } from '../index.js';
+import { Client } from '../index.js';
 
 const CLIENT_OPTIONS = {
   urls: 'urls',
@@ -41,6 +41,8 @@ function optionsOf(command, names) {
   return { ...Object.fromEntries(given.map(([field, option]) => [option, command[field]])), ...command.extra };
 }
 
+const electionOf = (command) => client.election(command.name, optionsOf(command, LEASE_OPTIONS));
+
 function keep(command, lease) {
   leases.set(command.as ?? command.name, lease);
   return { token: lease.token, number: lease.number ?? null };
@@ -72,30 +74,33 @@ const COMMANDS = {
       : await client.tryAcquireAll(requests);
     return { tokens: granted.map((lease, at) => keep(wanted[at], lease).token) };
   },
-  async campaign(command) {
-    return keep(command, await client.election(command.name, optionsOf(command, LEASE_OPTIONS)).campaign());
-  },
+  campaign: (command) =>
+    new Promise((resolve, reject) => {
+      const shutdown = new AbortController();
+      const work = (term) => {
+        // The commands for a term are those for a lease.
+        const { token, remainingMs, yieldInMs, signal } = term;
+        const release = () => shutdown.abort() ?? ended;
+        resolve(keep(command, { token, remainingMs, yieldInMs, yieldRequested: once(signal, 'abort'), release }));
+        return once(shutdown.signal, 'abort');
+      };
+      const ended = electionOf(command).runUntil(shutdown.signal, work);
+      ended.then(() => reject(new Error('runUntil has returned without a term')), reject);
+    }),
   async lead(command) {
-    const election = client.election(command.name, optionsOf(command, LEASE_OPTIONS));
-    try {
-      await election.run(async (signal) => {
-        await once(signal, 'abort');
-        if (command.fail) throw new WorkFailed('the work fails, as the command asks');
-      });
-    } catch (error) {
-      if (!(error instanceof LeaseLostError)) throw error;
-      await election.run(() => {});
-    }
+    let terms = 0;
+    await electionOf(command).runUntil(new AbortController().signal, async ({ signal }) => {
+      if (++terms > 1) return;
+      await once(signal, 'abort');
+      if (command.fail) throw new WorkFailed('the work fails, as the command asks');
+    });
   },
   async lead_once(command) {
-    try {
-      await client.election(command.name, optionsOf(command, LEASE_OPTIONS)).run(async (signal) => {
-        if (command.until_stopped) await once(signal, 'abort');
-        if (command.fail) throw new WorkFailed('the work fails, as the command asks');
-      });
-    } catch (error) {
-      if (!(error instanceof LeaseLostError || error instanceof WorkFailed)) throw error;
-    }
+    const shutdown = new AbortController();
+    await electionOf(command).runUntil(shutdown.signal, async ({ signal }) => {
+      if (command.until_stopped) await once(signal, 'abort');
+      shutdown.abort();
+    });
   },
   held: ({ name }) => ({ held: leases.get(name).remainingMs() > 0 }),
   async yielding({ name, wait_ms }) {

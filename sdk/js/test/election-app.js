@@ -2,13 +2,12 @@
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
-import { Client, LeaseLostError } from '../index.js';
+import { Client } from '../index.js';
 
 const STEP_MS = Number(process.env.ELECTION_STEP_MS ?? 10);
 
-if (process.argv.length < 7) throw new Error('usage: election-app URLS NAME HOLDER DURATION_MS FAULT [older|released]');
-const [urls, name, holder, duration, fault, calls] = process.argv.slice(2);
-const released = calls === 'released';
+if (process.argv.length !== 7) throw new Error('usage: election-app URLS NAME HOLDER DURATION_MS FAULT');
+const [urls, name, holder, duration, fault] = process.argv.slice(2);
 const durationMs = Number(duration);
 /** @type {Promise<void> | undefined} */
 let background;
@@ -68,30 +67,30 @@ async function work(signal, token, leads) {
   }
   if (fault === 'slow-stop') {
     console.log('stopping');
-    await setTimeout(durationMs / (calls ? 2 : 4));
+    await setTimeout(durationMs / 4);
+  }
+}
+
+/** @param {AbortSignal} signal */
+async function observe(signal) {
+  try {
+    for await (const { leader, isCurrent } of client.election(name).observeStates({ signal })) {
+      console.log(isCurrent ? `sees ${Date.now() * 1000} ${leader?.token ?? 0}` : `unknown ${Date.now() * 1000}`);
+    }
+  } catch (error) {
+    if (error !== signal.reason) throw error;
   }
 }
 
 /**
- * @param {import('../index.d.ts').Election} election
- * @param {AbortSignal} signal
- */
-async function observe(election, signal) {
-  const show = ({ leader, isCurrent = true }) =>
-    console.log(isCurrent ? `sees ${Date.now() * 1000} ${leader?.token ?? 0}` : `unknown ${Date.now() * 1000}`);
-  if (released || !election.observeStates) for await (const leader of election.observe({ signal })) show({ leader });
-  else for await (const state of election.observeStates({ signal })) show(state);
-}
-
-/**
- * Prints each change of `guarded` in the status, which earlier releases lack.
+ * Prints each change of `guarded` in the status.
  * @param {import('../index.d.ts').Election} election
  */
 function reportGuard(election) {
-  if (!process.env.TENURE_GUARD || fault === 'observe') return;
+  if (!process.env.TENURE_GUARD) return;
   let shown = false;
   setInterval(() => {
-    if (Boolean(election.status?.().guarded) === shown) return;
+    if (election.status().guarded === shown) return;
     shown = !shown;
     console.log(shown ? 'guarded' : 'unguarded');
   }, 10).unref();
@@ -112,20 +111,6 @@ async function lock(signal) {
       await setTimeout(STEP_MS);
     }
     await lease.release();
-  }
-}
-
-async function runOlder(signal) {
-  const election = client.election(name, { holder, durationMs, ...(released ? {} : { releaseOnError: false }) });
-  reportGuard(election);
-  const lead = (stop, lease) => {
-    const held = lease.signal;
-    return work(stop, lease.token, () => isOpen(held) || passes(() => lease.check()) || lease.remainingMs() > 0);
-  };
-  while (!signal.aborted && !closing) {
-    await (fault === 'observe' ? observe(election, signal) : election.run(lead, { signal })).catch((error) => {
-      if (!(error instanceof LeaseLostError) && error !== signal.reason) throw error;
-    });
   }
 }
 
@@ -164,7 +149,7 @@ if (fault !== 'heartbeat') console.log(fault === 'observe' ? 'observing' : 'camp
 try {
   if (fault === 'heartbeat') await beat(shutdown.signal);
   else if (fault === 'lock') await lock(shutdown.signal);
-  else await (calls || fault === 'observe' ? runOlder : runUntil)(shutdown.signal);
+  else await (fault === 'observe' ? observe : runUntil)(shutdown.signal);
 } finally {
   await (closing ?? client.close());
   await background;

@@ -81,6 +81,38 @@ describe('elections', { concurrency: 4 }, () => {
     assert.equal(await firstEnd(server, 'a'), 'EXPIRED');
   });
 
+  test('a leader that yields keeps the lease, and sees its loss', async (t) => {
+    const server = await serve(t);
+    const [client, elected, finish] = [server.client(), gate(), gate()];
+    client.election('a', { durationMs: 600_000 }).runUntil(t.signal, (term) => elected.open(term) ?? finish);
+    const term = await elected;
+    assert.equal(term.yieldInMs(), undefined);
+    await client.requestYield('a', { drainMs: 3_600_000 });
+    // Publishing is a renewal, so it brings the news at once.
+    for (const data of ['asked', 'stopping']) await term.publish(data);
+    const seen = [term.signal.reason.reason, term.yieldInMs() > 60_000, term.remainingMs() > 60_000];
+    assert.deepEqual([...seen, (await client.get('a')).token], ['YIELDED', true, true, term.token]);
+    await server.revoke('a');
+    await assert.rejects(term.publish(''));
+    assert.deepEqual([(await term.lost).reason, term.remainingMs()], ['REVOKED', 0]);
+    finish.open();
+  });
+
+  test('a leader sets its result and its successor', async (t) => {
+    const [client, result] = [(await serve(t)).client(), { failed: true, code: 7, message: 'disk full' }];
+    await client.election('a').runUntil(never(), async (term) => {
+      for (const [at, holder] of ['first', 'chosen'].entries()) {
+        client.election('a', { holder }).runUntil(never(), cancelled);
+        await until(async () => (await client.get('a')).waiters > at);
+      }
+      assert.throws(() => term.setSuccessor({ holder: 'chosen' }), { kind: 'misuse' });
+      term.setSuccessor('chosen');
+      term.setResult(result);
+    });
+    const { holder, results } = await client.get('a');
+    assert.deepEqual([holder, results.last], ['chosen', result]);
+  });
+
   test('a standby leaves the queue at a shutdown and at a close', async (t) => {
     const server = await serve(t);
     const [holder, client, shutdown] = [server.client(), server.client(), new AbortController()];
@@ -148,7 +180,6 @@ describe('elections', { concurrency: 4 }, () => {
 
   const CALLS = {
     runUntil: (client, work) => client.election('a', { durationMs: 60_000 }).runUntil(never(), work),
-    run: (client, work) => assert.rejects(client.election('a', { durationMs: 60_000 }).run(work), LeaseLostError),
     // The run is not completed, because its work may have returned early.
     runOnce: (client, work) =>
       assert.rejects(client.runOnce('a', new Date(2024, 0), work, { durationMs: 60_000 }), LeaseLostError),

@@ -58,6 +58,12 @@ const flood = (path, length) =>
   Array.from({ length }, (_, at) =>
     Guard.at(path).add(`id-${at}`, 1000, { namespace: 'n', name: 'x'.repeat(100), holder: 'h', kind: 'lease' }));
 
+/** Returns once the candidate leads, which it does until its client is closed. */
+const lead = (t, election) =>
+  new Promise((resolve, reject) => {
+    election.runUntil(t.signal, (term) => resolve() ?? once(term.signal, 'abort')).catch(reject);
+  });
+
 async function beating(client, namespace, options) {
   const heartbeat = client.heartbeat('node', { ...LONG, namespace: `${namespace}-n`, ...options });
   await until(() => heartbeat.status().state === 'beating');
@@ -88,7 +94,7 @@ test('the guard has the lines of a lock before its request is answered', async (
 test('each kind registers, and clients share one connection', async (t) => {
   const { client, path, namespace } = stage(t);
   const guard = await listen(t, path);
-  await (await client.election('election', LONG).campaign()).release();
+  await client.election('election', LONG).runUntil(t.signal, () => {});
   await (await client.acquire('permit', { ...LONG, limit: 2 })).release();
   await (await beating(client, namespace)).stop();
   await client.runOnce('job', new Date(), () => {}, LONG);
@@ -120,8 +126,8 @@ test('a lease that is left to expire stays registered until then', async (t) => 
   const { client, path } = stage(t);
   const guard = await listen(t, path);
   for (const durationMs of [LONG.durationMs, 2000]) {
-    const election = client.election(`a${durationMs}`, { durationMs, releaseOnError: false });
-    await assert.rejects(election.run(() => assert.fail()));
+    const election = client.election(`a${durationMs}`, { durationMs });
+    await assert.rejects(election.runUntil(t.signal, () => assert.fail()));
   }
   await until(() => guard.values('drop').length > 0);
   assert.deepEqual(guard.values('drop'), guard.values('add').slice(1));
@@ -131,7 +137,7 @@ test('what must outlive the process is not registered', async (t) => {
   const { client, path, namespace } = stage(t);
   const [guard, unguarded] = [await listen(t, path), { guarded: false }];
   const election = client.election('election', unguarded);
-  await election.campaign();
+  await lead(t, election);
   await client.acquire('lock', unguarded);
   await client.once('job', new Date(), unguarded);
   await client.shardGroup('group', 1, unguarded);
@@ -153,7 +159,7 @@ test('nothing happens without the variable', async (t) => {
   process.env.TENURE_GUARD = '';
   const client = new Client({ namespace });
   const election = client.election('a');
-  await election.campaign();
+  await lead(t, election);
   assert.deepEqual([election.status().guarded, guard.sockets, logged()], [false, [], []]);
   await client.close();
 });
@@ -171,7 +177,7 @@ test('a late or restarted guard gets the open requests', async (t) => {
   const { client, path, logged } = stage(t);
   await (await client.acquire('released')).release();
   const [election, processes] = [client.election('a', LONG), new Set()];
-  await election.campaign();
+  await lead(t, election);
   for (let round = 0; round < 2; round++) {
     const guard = await listen(t, path);
     await until(() => election.status().guarded && guard.values('add').length > 0);
@@ -187,7 +193,7 @@ test('a refusal is logged once, and the newest status counts', async (t) => {
   const { client, path, logged } = stage(t);
   const refusal = '{"guarded":false,"reason":"no\\nproof"}\n';
   const [guard, election] = [await listen(t, path, { answer: refusal + refusal }), client.election('a')];
-  await election.campaign();
+  await lead(t, election);
   await until(() => logged().length > 0);
   assert.equal(election.status().guarded, false);
   guard.sockets[0].write(`${ACCEPTS}?\nnull\n{"guarded":0}\n${' '.repeat(9000)}${refusal}${ACCEPTS}`);
@@ -221,9 +227,9 @@ test('a burst arrives whole, up to the limit', async (t) => {
   const [guard, election] = [await listen(t, path), client.election('over')];
   const [first] = flood(path, 10_002);
   await until(() => new Set(guard.values('add')).size === 10_000 && election.status().guarded);
-  await (await election.campaign()).release();
+  await election.runUntil(t.signal, () => {});
   assert.deepEqual([election.status().guarded, logged().filter((it) => it.includes('limit')).length], [false, 1]);
   first.drop();
-  await election.campaign();
+  await lead(t, election);
   await until(() => election.status().guarded && guard.values('name').includes('over'));
 });

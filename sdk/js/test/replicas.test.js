@@ -110,20 +110,20 @@ test('a holder that blocks the event loop sees its loss before any timer runs', 
 test('an elected leader is observed, and stops when revoked', async (t) => {
   const client = connect(t);
   const election = client.election('vote', { holder: 'me', durationMs: 5000 });
-  const observed = election.observe();
-  assert.equal(await next(observed), null);
+  const [observed, shutdown] = [election.observeStates(), new AbortController()];
+  const nextLeader = async () => (await next(observed)).leader;
+  assert.equal(await nextLeader(), null);
   let revoked, stopped;
-  const run = election.run(async (signal, lease) => {
-    assert.equal((await next(observed)).holder, 'me');
-    await lease.publish('here');
-    assert.deepEqual(await next(observed), { holder: 'me', token: lease.token, data: Buffer.from('here') });
-    revoked = await client.revoke('vote', lease.token);
-    stopped = await setTimeout(30_000, false, { signal }).catch(() => true);
-  });
-  await assert.rejects(run, { reason: 'REVOKED' });
-  assert.deepEqual([revoked, stopped, await next(observed)], [true, true, null]);
+  const work = async ({ signal, token, publish }) => {
+    assert.equal((await nextLeader()).holder, 'me');
+    await publish('here');
+    assert.deepEqual(await nextLeader(), { holder: 'me', token, data: Buffer.from('here') });
+    revoked = await client.revoke('vote', token);
+    stopped = await setTimeout(30_000, false, { signal }).catch(() => signal.reason.reason);
+  };
+  await election.runUntil(shutdown.signal, work, { onStopped: () => shutdown.abort() });
+  assert.deepEqual([revoked, stopped, await nextLeader()], [true, 'REVOKED', null]);
   await observed.return();
-  assert.equal(await election.run(() => 7), 7);
   const { state, labels } = await client.get('vote');
   assert.deepEqual([state, labels], ['FREE', { 'tenure.dev/kind': 'election' }]);
 });
@@ -193,24 +193,6 @@ test('an aborted acquireAll leaves no hold and no waiter', async (t) => {
     assert.ok(round < 100, `The first lease is ${first.state}, and the last has ${last.waiters} waiters.`);
     await setTimeout(100);
   }
-});
-
-test('an elected leader that yields holds the lease until its work has stopped', async (t) => {
-  const client = connect(t);
-  let waiter, seen;
-  const run = client.election('step-down', LONG).run(async (signal, lease) => {
-    waiter = await enqueue(client, 'step-down');
-    await client.requestYield('step-down', { drainMs: 3_600_000 });
-    // Publishing is a renewal, so it brings the news at once.
-    await lease.publish('asked');
-    const { aborted } = signal;
-    await lease.publish('stopping');
-    const { token, yieldInMs } = await client.get('step-down');
-    seen = [aborted, token === lease.token, yieldInMs > 60_000];
-  });
-  await assert.rejects(run, { name: 'LeaseLostError', reason: 'YIELDED' });
-  assert.deepEqual(seen, [true, true, true]);
-  assert.equal((await client.get('step-down')).token, (await waiter.granted).token);
 });
 
 test('a watch shows subleases', async (t) => {

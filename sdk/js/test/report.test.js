@@ -1,4 +1,4 @@
-// The holder report of each release, as a mock replica sees it. Like an old replica, the mock ignores the header.
+// The holder report of each release, as a mock replica sees it.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -82,7 +82,7 @@ test('the header is ASCII, and its message is cut between characters', () => {
   assert.equal(failed(`a${'é'.repeat(200)}`), `cause=FAILED&message=a${'%C3%A9'.repeat(127)}`);
 });
 
-test('an old replica gets one release with the same body', async (t) => {
+test('a release has its report in a header', async (t) => {
   const { client, releases } = await mock(t);
   await (await client.acquire('a', LONG)).release();
   await client.close();
@@ -125,20 +125,13 @@ const WORKS = {
   },
 };
 for (const [header, work] of Object.entries(WORKS)) {
-  for (const form of ['run', 'runOnce']) {
-    test(`${form} reports ${header}`, async (t) => {
-      const { client, renew, headers } = await mock(t);
-      const shutdown = new AbortController();
-      const { signal } = shutdown;
-      const call = (_, lease) => work({ lease, renew, shutdown });
-      const running =
-        form === 'run'
-          ? client.election('a', LONG).run(call, { signal })
-          : client.runOnce('a', new Date(1e12), call, { ...LONG, signal });
-      await running.catch(() => {});
-      assert.deepEqual(headers(), [header]);
-    });
-  }
+  test(`runOnce reports ${header}`, async (t) => {
+    const { client, renew, headers } = await mock(t);
+    const shutdown = new AbortController();
+    const call = (_, lease) => work({ lease, renew, shutdown });
+    await client.runOnce('a', new Date(1e12), call, { ...LONG, signal: shutdown.signal }).catch(() => {});
+    assert.deepEqual(headers(), [header]);
+  });
 }
 
 for (const cause of ['FINISHED', 'SHUTDOWN', 'UNHEALTHY', 'YIELDED', 'PAUSED']) {

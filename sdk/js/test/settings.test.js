@@ -1,12 +1,12 @@
 // These tests need the replicas that ../test.sh starts. The suite of behaviour has those that all SDKs share.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { Client } from '../index.js';
-import { checkGrant, standingOf } from '../src/standing.js';
 
 const { TEST_SECRETS, TEST_SECURE_URLS, TEST_SILENT_URL } = process.env;
 const urls = TEST_SECURE_URLS.split(',');
@@ -73,9 +73,8 @@ test('every call refuses a misspelt option, and what is no object', async (t) =>
     (options) => client.list(options),
     (options) => client.watch(options).next(),
     (options) => client.revoke('never', 1, options),
-    (options) => election.campaign(options),
-    (options) => election.run(() => {}, options),
-    (options) => election.observe(options).next(),
+    (options) => election.leader(options),
+    (options) => election.observeStates(options).next(),
     (options) => lease.publish('data', options),
     (options) => lease.release(options),
   ];
@@ -105,21 +104,13 @@ test('options may have further fields, each of which is warned of once', async (
   assert.deepEqual(named, ['name', 'duration', 'run']);
 });
 
-test('a grant must repeat share and priority', () => {
-  const request = standingOf({ limit: 3, priority: 5 });
-  checkGrant(request, { number: 0, limit: 3, weight: 1, priority: 5 });
-  for (const granted of [{ limit: 0, weight: 0, priority: 5 }, { number: 0, limit: 3, weight: 1, priority: 0 }]) {
-    assert.throws(() => checkGrant(request, granted), { kind: 'refused', message: /too old/ });
-  }
-});
-
 test('one object of options serves an acquire and the calls that follow it', async (t) => {
   const [client, options] = [connect(t), { durationMs: '60000', signal: AbortSignal.timeout(60_000), ttl: undefined }];
   const lease = await client.acquire('shared', options);
   assert.equal((await client.get('shared')).durationMs, 60_000);
   await lease.publish('data', options);
   await lease.release(options);
-  assert.equal(await client.election('shared', options).run(() => 7, options), 7);
+  assert.equal(await client.election('shared', options).leader(options), null);
 });
 
 test('a release goes on when its signal is aborted meanwhile', async (t) => {
@@ -132,18 +123,51 @@ test('a release goes on when its signal is aborted meanwhile', async (t) => {
   assert.equal((await connect(t).get('aborted')).state, 'FREE');
 });
 
-test('files are taken in every encoding of Unicode', async (t) => {
-  const utf32 = (text) => Buffer.from(Uint32Array.from(text, (character) => character.codePointAt(0)).buffer);
-  const utf16 = (text) => Buffer.from(text, 'utf16le');
+test('files are taken in UTF-8, and a certificate also in DER', async (t) => {
   const pair = `${secret('user-alice.pem').trim()}${secret('user-alice.key').replaceAll('\n', '\r  ')}`;
-  for (const encode of [Buffer.from, utf16, (text) => utf16(text).swap16(), utf32, (text) => utf32(text).swap32()]) {
-    for (const mark of ['', '\ufeff']) {
-      const [caFile, certFile, tokenFile] = [secret('ca.pem'), pair, secret('token')].map((text) =>
-        saved(t, encode(mark + text)),
-      );
-      assert.equal(await connect(t, { caFile, tokenFile }).get('none'), null);
-      assert.equal(await connect(t, { caFile, certFile, tokenFile: '' }).get('none'), null);
-    }
+  const other = secret('member-1.pem').trim();
+  for (const mark of ['', '\ufeff']) {
+    const texts = [other + mark + secret('ca.pem'), pair, `${secret('token').trim()}\r\n`];
+    const [caFile, certFile, tokenFile] = texts.map((text) => saved(t, mark + text));
+    assert.equal(await connect(t, { caFile, tokenFile }).get('none'), null);
+    assert.equal(await connect(t, { caFile, certFile, tokenFile: '' }).get('none'), null);
+  }
+  assert.equal(await connect(t, { caFile: saved(t, new X509Certificate(secret('ca.pem')).raw) }).get('none'), null);
+});
+
+function assertRejectsFile(t, content, options) {
+  const file = saved(t, content);
+  for (const option of options) {
+    const isNamed = ({ kind, message }) => kind === 'misuse' && message.includes(file);
+    assert.throws(() => connect(t, { [option]: file }), isNamed, `${option} takes ${content}`);
+  }
+}
+
+test('a file that is not UTF-8 is rejected', (t) => {
+  const text = secret('user-alice.pem') + secret('user-alice.key');
+  const [wide, marked] = [text, `\ufeff${text}`].map((it) => Buffer.from(it, 'utf16le'));
+  const joined = Buffer.concat([Buffer.from(text), wide]);
+  for (const content of [wide, marked, joined, Buffer.from(`Köln\n${text}`, 'latin1')]) {
+    assertRejectsFile(t, content, ['caFile', 'certFile', 'tokenFile']);
+  }
+});
+
+test('a damaged bundle is rejected', (t) => {
+  const [one, key] = [secret('user-alice.pem'), secret('user-alice.key')];
+  const [lines, { raw }] = [one.trim().split('\n'), new X509Certificate(one)];
+  const block = (body) => `${lines[0]}\n${body}\n${lines.at(-1)}\n`;
+  const fused = Buffer.concat([raw, raw]);
+  const damages = [one.slice(0, 200), one.slice(1), one.slice(100), `${one.slice(0, 100)}!${one.slice(101)}`];
+  damages.push(one.replace(lines[2], ''), one.replaceAll('-----', '\u2014'));
+  for (const damaged of [...damages, block(''), block(fused.toString('base64'))]) {
+    for (const bundle of [one + damaged, damaged + one]) assertRejectsFile(t, bundle + key, ['caFile', 'certFile']);
+  }
+  assertRejectsFile(t, fused, ['caFile']);
+});
+
+test('an election rejects releaseOnError, which only a job has', (t) => {
+  for (const releaseOnError of [true, false]) {
+    assert.throws(() => connect(t).election('never', { releaseOnError }), { kind: 'misuse', message: /releaseOnE/ });
   }
 });
 

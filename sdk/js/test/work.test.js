@@ -26,7 +26,6 @@ test('work that would run only after the release is refused', async (t) => {
   async function* steps() {
     yield assert.fail('The work has run.');
   }
-  await assert.rejects(client.election('lazy').run(steps), { kind: 'misuse' });
   await assert.rejects(client.runOnce('lazy-job', DUE, steps), { kind: 'misuse' });
   assert.equal((await client.get('lazy-job'))?.doneUntil, undefined);
 });
@@ -84,7 +83,7 @@ test('a run that throws can leave its lease to expire', async (t) => {
   await assert.rejects(client.runOnce('expiring', DUE, work, options), RangeError);
   assert.equal(given.reason.reason, 'WORK_FAILED');
   assert.equal((await client.get('expiring')).state, 'HELD');
-  await client.election('returning', options).run(() => {});
+  await client.runOnce('returning', DUE, () => {}, options);
   assert.equal((await client.get('returning')).state, 'FREE');
 });
 
@@ -106,33 +105,30 @@ test('every query of a signal reads the clock in a blocked event loop', async (t
   assert.equal(isWorkAborted, true);
 });
 
-for (const helper of ['run-once', 'election']) {
-  /** Returns the rejection of work that loses its lease, and then throws what `failure` returns for the loss. */
-  async function lossAfter(client, name, failure) {
-    let loss;
-    const work = async (_, lease) => {
-      await client.revoke(name, lease.token);
-      await assert.rejects(lease.publish(''));
-      loss = lease.signal.reason;
-      throw failure(loss);
-    };
-    const running = helper === 'election' ? client.election(name).run(work) : client.runOnce(name, DUE, work);
-    await assert.rejects(running, (error) => error === loss);
-    return loss;
-  }
-
-  test(`${helper} attaches a later error to the loss`, async (t) => {
-    const error = new RangeError('the rollback failed');
-    error.circular = error;
-    const loss = await lossAfter(connect(t), `${helper}-attached`, () => error);
-    assert.deepEqual(loss.errors, [error]);
-    assert.match(inspect(loss), /the rollback failed/);
-    assert.deepEqual(JSON.parse(JSON.stringify(loss)), { name: 'LeaseLostError', reason: 'REVOKED' });
-  });
-
-  test(`${helper} does not attach the loss to itself`, async (t) => {
-    const aborted = (cause) => Object.assign(new Error('aborted', { cause }), { name: 'AbortError' });
-    assert.equal((await lossAfter(connect(t), `${helper}-rethrown`, (loss) => loss)).errors, undefined);
-    assert.equal((await lossAfter(connect(t), `${helper}-aborted`, aborted)).errors, undefined);
-  });
+/** Returns the rejection of work that loses its lease, and then throws what `failure` returns for the loss. */
+async function lossAfter(client, name, failure) {
+  let loss;
+  const work = async (_, lease) => {
+    await client.revoke(name, lease.token);
+    await assert.rejects(lease.publish(''));
+    loss = lease.signal.reason;
+    throw failure(loss);
+  };
+  await assert.rejects(client.runOnce(name, DUE, work), (error) => error === loss);
+  return loss;
 }
+
+test('runOnce attaches a later error to the loss', async (t) => {
+  const error = new RangeError('the rollback failed');
+  error.circular = error;
+  const loss = await lossAfter(connect(t), 'run-attached', () => error);
+  assert.deepEqual(loss.errors, [error]);
+  assert.match(inspect(loss), /the rollback failed/);
+  assert.deepEqual(JSON.parse(JSON.stringify(loss)), { name: 'LeaseLostError', reason: 'REVOKED' });
+});
+
+test('runOnce does not attach the loss to itself', async (t) => {
+  const aborted = (cause) => Object.assign(new Error('aborted', { cause }), { name: 'AbortError' });
+  assert.equal((await lossAfter(connect(t), 'run-rethrown', (loss) => loss)).errors, undefined);
+  assert.equal((await lossAfter(connect(t), 'run-aborted', aborted)).errors, undefined);
+});
