@@ -6,11 +6,9 @@ mkdir -p "${1:?usage: build-election-app.sh DIR [CHECKOUT]}/classes"
 sdk=${2:-$here/../..}/sdk/java/src/main/java/dev/tenure
 app=$here/src/test/java/dev/tenure
 out=$1
-set -- "$app/ElectionApp.java" "$app/FaultyWork.java" "$app/FullHeap.java"
-# An SDK without runUntil runs only the older calls.
-[ ! -f "$sdk/Term.java" ] || set -- "$@" "$app/RunUntilApp.java"
 # Strings are joined without invokedynamic, whose first use takes seconds on a busy machine.
-javac -J-XX:TieredStopAtLevel=1 -XDstringConcat=inline --release 17 -encoding UTF-8 -d "$out/classes" "$sdk"/*.java "$@"
+javac -J-XX:TieredStopAtLevel=1 -XDstringConcat=inline --release 17 -encoding UTF-8 -d "$out/classes" "$sdk"/*.java \
+    "$app/ElectionApp.java" "$app/FaultyWork.java" "$app/FullHeap.java"
 cat >"$out/election-app" <<'SCRIPT'
 #!/bin/sh
 heap=64m

@@ -171,7 +171,7 @@ record Acquire(
         call.endsBy = Math.max(until, Clock.now()) + call.timeout;
         call.check = answer -> {
             if (Stream.of("granted", "queued", "denied", "ended").noneMatch(answer::has)) {
-                throw TenureException.unknown("the answer is neither a grant nor a denial");
+                throw TenureException.unknown("the response is neither a grant nor a denial");
             }
         };
         return call;
@@ -202,10 +202,6 @@ record Acquire(
     private Optional<Lease> accept(Call call, Json granted, long sent, Registration registration)
             throws InterruptedException {
         LeaseInfo info = LeaseInfo.of(granted.get("lease"));
-        standing.checkGrant(info);
-        if (dueTime != null && !info.dueTime().equals(Optional.of(dueTime))) {
-            throw Standing.ignored("the due time");
-        }
         Hold hold = claim(call, granted, sent);
         if (hold == null) {
             return Optional.empty();
@@ -264,14 +260,12 @@ record Acquire(
         return renewal;
     }
 
-    /** Prepares a call with a result, which is sent again without one to a replica that is too old for it. */
+    /** Prepares a call with a result, which may be null. */
     Call report(String route, Map<String, Object> body, HoldResult outcome) {
         if (outcome != null) {
             body.put("result", outcome.fields());
         }
-        var call = new Call(client.transport, () -> path() + route, body);
-        call.dropOptionalFields = () -> body.keySet().removeAll(List.of("result", "next"));
-        return call;
+        return new Call(client.transport, () -> path() + route, body);
     }
 
     /** Ends the place or the grant of a request. */

@@ -20,7 +20,7 @@ final class Attempt implements AutoCloseable {
         PROBE
     }
 
-    static final String SILENT = "the replica did not answer in time";
+    static final String SILENT = "the replica did not respond in time";
 
     final Endpoint endpoint;
     /** The receiver of a refusal, which comes before the connection is given back. */
@@ -65,7 +65,7 @@ final class Attempt implements AutoCloseable {
         } catch (TenureException error) {
             failure = error;
         } catch (RuntimeException error) {
-            String text = endpoint.url + ": the answer is cut off or malformed";
+            String text = endpoint.url + ": the response is cut off or malformed";
             failure = new TenureException(Kind.OUTCOME_UNKNOWN, text, error);
         }
         if (!failure.reason().isEmpty()) {
@@ -93,7 +93,7 @@ final class Attempt implements AutoCloseable {
 
     /** Makes later attempts avoid a replica that has not answered this one. */
     void avoidReplica() {
-        failed(TenureException.unknown("the caller has given up"));
+        failed(TenureException.unknown("the caller cancelled the request"));
     }
 
     /** Makes later connections prefer the other addresses of the host. */
@@ -134,7 +134,7 @@ final class Attempt implements AutoCloseable {
             boolean isStream = call.maxSilence > 0 && httpStatus == 200;
             String text = connection.read(isStream);
             if (isStream && text.isEmpty()) {
-                throw TenureException.unknown(endpoint.url + ": the answer broke off");
+                throw TenureException.unknown(endpoint.url + ": the response was cut off");
             }
             return text;
         } catch (IOException error) {

@@ -5,7 +5,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
-import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
@@ -21,8 +20,6 @@ final class Call implements AutoCloseable {
     final Object body;
     /** A test that throws if a message counts as a failed attempt. */
     Consumer<Json> check = message -> {};
-    /** Takes the fields that the call can do without from its body, and tells whether there were any. */
-    BooleanSupplier dropOptionalFields = () -> false;
     /** The time for which the call is repeated without an answer. */
     long timeout;
     /** The time for one replica in the first round. */
@@ -78,7 +75,7 @@ final class Call implements AutoCloseable {
         call.check = answer -> {
             List<Json> results = answer.list("results");
             if (results.size() != items.size() || !results.stream().allMatch(r -> r.has("renewed") || r.has("lost"))) {
-                throw TenureException.unknown("the answer does not have one result for each renewal");
+                throw TenureException.unknown("the response does not have one result for each renewal");
             }
             if (results.get(0).get("renewed").has("dataError")) {
                 throw TenureException.ofData(results.get(0).get("renewed").get("dataError"));
@@ -128,9 +125,6 @@ final class Call implements AutoCloseable {
                 Endpoint tried = attempt == null ? null : attempt.endpoint;
                 boolean wasInDoubt = body != null && inDoubt;
                 endAttempt(heard || closed || failure.kind() == Kind.OUTCOME_UNKNOWN);
-                if (failure.isTooOld() && dropOptionalFields.getAsBoolean()) {
-                    continue;
-                }
                 boolean mustRetry = listener != null && !closed && listener.failed(failure);
                 if (transport.replacesToken(failure) && !hasReplacedToken) {
                     hasReplacedToken = true;

@@ -2,11 +2,8 @@ package dev.tenure;
 
 import dev.tenure.ElectionStatus.State;
 import java.time.Duration;
-import java.util.List;
 import java.util.Optional;
 import java.util.OptionalLong;
-import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 
@@ -15,9 +12,8 @@ final class Candidacy {
     /** The thread of a health check that may still run, or null. It can outlive its run. */
     volatile Thread checkThread;
     private final CredentialGrace credentials;
-    /** The leases of recent terms, the oldest first. There are several only if work has outlived its term. */
-    private final List<Lease> leases = new CopyOnWriteArrayList<>();
-    private final AtomicInteger campaigns = new AtomicInteger();
+    /** The lease of the last term, or null. No term begins before its work has ended. */
+    private volatile Lease lastLease;
     private final AtomicLong terms = new AtomicLong();
     /** The signals of the runUntil or the elector in progress, or null. */
     private final AtomicReference<RunSignals> run = new AtomicReference<>();
@@ -37,24 +33,14 @@ final class Candidacy {
             throw TenureException.misuse("this election is already running: wait for its runUntil to return or close "
                     + "its elector, or use another election with another holder name");
         }
-        forgetEndedTerms();
     }
 
     void endRun() {
         run.set(null);
     }
 
-    void beginCampaign() {
-        forgetEndedTerms();
-        campaigns.incrementAndGet();
-    }
-
-    void endCampaign() {
-        campaigns.decrementAndGet();
-    }
-
-    /** Returns the listener of a campaign, which retries rejected credentials for this time. */
-    WaitListener listener(long patience) {
+    /** Returns the listener of a campaign. */
+    WaitListener listener() {
         return new WaitListener() {
             @Override
             public void accepted(Json response) {
@@ -65,7 +51,7 @@ final class Candidacy {
             @Override
             public boolean failed(TenureException failure) {
                 lastError = failure;
-                return credentials.retries(failure, patience, Clock.now());
+                return credentials.retries(failure, CredentialGrace.FOREVER, Clock.now());
             }
 
             @Override
@@ -81,17 +67,11 @@ final class Candidacy {
 
     /** Makes a lease visible to the queries, until it is released or its work has ended. */
     void track(Lease lease) {
-        leases.removeIf(earlier -> !isInUse(earlier));
-        leases.add(lease);
+        lastLease = lease;
     }
 
     void countTerm() {
         terms.incrementAndGet();
-    }
-
-    /** An application that campaigns again has finished with a lost lease that it got without a work callback. */
-    private void forgetEndedTerms() {
-        leases.removeIf(lease -> lease.work == null && lease.hold.remaining(Clock.now()) == 0);
     }
 
     private static boolean isInUse(Lease lease) {
@@ -100,25 +80,22 @@ final class Candidacy {
 
     /** Returns whether work that was given up still runs. */
     boolean hasStuckWork() {
-        return leases.stream()
-                .anyMatch(lease -> isInUse(lease) && lease.work != null && lease.work.givenUpAt() != Long.MAX_VALUE);
+        Lease lease = inUse();
+        return lease != null && lease.work != null && lease.work.givenUpAt() != Long.MAX_VALUE;
     }
 
-    private Lease newest() {
-        Lease newest = null;
-        for (Lease lease : leases) {
-            newest = isInUse(lease) ? lease : newest;
-        }
-        return newest;
+    private Lease inUse() {
+        Lease lease = lastLease;
+        return lease != null && isInUse(lease) ? lease : null;
     }
 
     boolean isLeader() {
-        Lease lease = newest();
+        Lease lease = inUse();
         return lease != null && lease.hold.remaining(Clock.now()) > 0;
     }
 
     ElectionStatus status() {
-        Lease lease = newest();
+        Lease lease = inUse();
         Duration remaining = lease == null ? Duration.ZERO : lease.remaining();
         State state = lease == null ? stateWithoutLease() : remaining.isZero() ? State.STOPPING : State.LEADING;
         OptionalLong token = state == State.LEADING ? OptionalLong.of(lease.token()) : OptionalLong.empty();
@@ -131,17 +108,19 @@ final class Candidacy {
         if (signals != null && !signals.isHealthy()) {
             return State.UNHEALTHY;
         }
-        return signals != null || campaigns.get() > 0 ? State.CAMPAIGNING : State.IDLE;
+        return signals != null ? State.CAMPAIGNING : State.IDLE;
     }
 
     void checkHealth(long tolerance) {
         // The clock is read first: work that is seen running afterwards was running at this time.
         long now = Clock.now();
-        for (Lease lease : leases) {
-            long givenUpAt = lease.work == null ? Long.MAX_VALUE : lease.work.givenUpAt();
-            if (now - Math.min(lease.hold.deadline(), givenUpAt) > tolerance && isInUse(lease)) {
-                throw new StillRunningException(lease.name(), lease.token());
-            }
+        Lease lease = lastLease;
+        if (lease == null) {
+            return;
+        }
+        long givenUpAt = lease.work == null ? Long.MAX_VALUE : lease.work.givenUpAt();
+        if (now - Math.min(lease.hold.deadline(), givenUpAt) > tolerance && isInUse(lease)) {
+            throw new StillRunningException(lease.name(), lease.token());
         }
     }
 }

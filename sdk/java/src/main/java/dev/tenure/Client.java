@@ -143,7 +143,7 @@ public final class Client implements AutoCloseable {
      */
     public boolean revoke(String name, long token) throws InterruptedException {
         if (token <= 0) {
-            throw TenureException.misuse("token must name the hold to revoke: get shows it");
+            throw TenureException.misuse("token must be the fencing token to revoke: get shows it");
         }
         return transport.unary(path(name) + "/revoke", Map.of("token", token)).has("revokedToken");
     }
@@ -174,11 +174,7 @@ public final class Client implements AutoCloseable {
         }
         var call = new Call(transport, () -> path(name) + "/yield", body);
         call.overwrites = !options.successor.isEmpty();
-        try {
-            return call.only().has("yieldingToken");
-        } catch (TenureException failure) {
-            throw failure.ofNewCall();
-        }
+        return call.only().has("yieldingToken");
     }
 
     /** Reads a lease, because a silent write is not retried. A rejected read has found a live replica, too. */
@@ -268,7 +264,7 @@ public final class Client implements AutoCloseable {
             try {
                 release.only();
             } catch (TenureException | InterruptedException failure) {
-                transport.warnings.warn("a lease could not be released, and runs out by itself", failure);
+                transport.warnings.warn("a lease could not be released, so it will expire", failure);
             } finally {
                 end(release);
             }

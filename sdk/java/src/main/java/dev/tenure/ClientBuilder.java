@@ -145,7 +145,7 @@ public final class ClientBuilder {
      * read or is empty. The default is TENURE_TOKEN_FILE.
      */
     public ClientBuilder tokenFile(Path file) {
-        this.token = () -> TextFile.decode(TextFile.read("tokenFile", file));
+        this.token = () -> TextFile.decode("tokenFile " + file, TextFile.read("tokenFile", file));
         return note("tokenFile", true);
     }
 

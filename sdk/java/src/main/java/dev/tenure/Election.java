@@ -3,13 +3,8 @@ package dev.tenure;
 import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.Arrays;
-import java.util.List;
 import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.FutureTask;
-import java.util.concurrent.TimeUnit;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
@@ -29,7 +24,7 @@ public final class Election {
         }
     }
 
-    /** The work of an elected leader, or of a run. */
+    /** The work of {@link LeaseBuilder#runOnce}. That of a leader is a {@link Term.Work}. */
     @FunctionalInterface
     public interface Work<E extends Exception> {
         /** Does the work, and ends when its thread is interrupted. It must wait for the tasks that it starts. */
@@ -43,7 +38,6 @@ public final class Election {
         boolean isHealthy() throws Exception;
     }
 
-    private static final long CAMPAIGN_RETRY_DELAY = 500 * Clock.MILLISECOND;
     private final Acquire acquire;
     private final Candidacy candidacy;
     private final RunSettings settings;
@@ -157,8 +151,7 @@ public final class Election {
 
     /**
      * Checks for stuck work, for a liveness probe. It sends nothing, and neither an outage nor a failing
-     * {@link #healthCheck} fails it. A lease from {@link #campaign} counts as running work until it is closed or this
-     * candidate campaigns again.
+     * {@link #healthCheck} fails it.
      *
      * @throws StillRunningException if work still runs more than this time after its lease expired or it was given up
      */
@@ -167,141 +160,9 @@ public final class Election {
     }
 
     /**
-     * Waits until this candidate leads, also while no replica answers, which it logs. Releasing the lease resigns.
-     *
-     * @throws TenureException of the kind REFUSED or MISUSE
-     */
-    public Lease campaign() throws InterruptedException {
-        candidacy.beginCampaign();
-        try {
-            Lease lease = awaitGrant();
-            try {
-                candidacy.track(lease);
-            } catch (OutOfMemoryError full) {
-                lease.hold.report.isReceived = false;
-                lease.close();
-                throw full;
-            }
-            candidacy.countTerm();
-            return lease;
-        } finally {
-            candidacy.endCampaign();
-        }
-    }
-
-    private Lease awaitGrant() throws InterruptedException {
-        WaitListener listener = candidacy.listener(CredentialGrace.DEFAULT_PATIENCE);
-        while (true) {
-            try {
-                if (!candidacy.hasStuckWork() || acquire.client().isClosed()) {
-                    return acquire.run(Long.MAX_VALUE, new CompletableFuture<>(), release -> {}, listener)
-                            .orElseThrow();
-                }
-            } catch (TenureException failure) {
-                candidacy.noteError(failure);
-                if (!failure.isTemporary()) {
-                    throw failure;
-                }
-                acquire.client().transport.warnings.warn("a candidate cannot campaign, and goes on trying", failure);
-            }
-            TimeUnit.NANOSECONDS.sleep(CAMPAIGN_RETRY_DELAY);
-        }
-    }
-
-    /**
-     * Campaigns, runs the work once on this thread, and resigns when it has ended. An interrupt from elsewhere that
-     * coincides with a loss is taken for that loss, so use {@link #runOnNewThread} if an interrupt means shutdown.
-     *
-     * @throws LeaseLostException if the hold ended first, or with the reason YIELDED if the elected leader was asked to
-     *     yield. The work was interrupted, and the interrupt is cleared. An exception of the work is suppressed.
-     */
-    public <E extends Exception> void run(Work<E> work) throws E, InterruptedException {
-        try (Lease lease = campaign()) {
-            lease.checkWanted();
-            Interrupter.run(lease, work);
-            lease.noteSuccess();
-            lease.checkWanted();
-        }
-    }
-
-    /**
-     * Does what {@link #run} does on a new thread, and waits for it. A loss interrupts only that thread, so it cannot
-     * hide an interrupt of the caller.
-     *
-     * @throws InterruptedException if the caller was interrupted, whether or not the lease was lost. The work was
-     *     interrupted too, and has ended. Its exception is suppressed.
-     */
-    @SuppressWarnings("unchecked")
-    public <E extends Exception> void runOnNewThread(Work<E> work) throws E, InterruptedException {
-        if (Thread.interrupted()) {
-            throw new InterruptedException();
-        }
-        var term = new FutureTask<Void>(() -> {
-            run(work);
-            return null;
-        });
-        InterruptedException shutdown = runToEnd(new Thread(term, "tenure-leader"));
-        try {
-            term.get();
-        } catch (ExecutionException failed) {
-            if (shutdown != null) {
-                shutdown.addSuppressed(failed.getCause());
-            } else if (failed.getCause() instanceof Error error) {
-                throw error;
-            } else {
-                throw (E) failed.getCause();
-            }
-        }
-        if (shutdown != null) {
-            throw shutdown;
-        }
-    }
-
-    /** Starts a thread, passes interrupts on to it until it has ended, and returns the last of them or null. */
-    private static InterruptedException runToEnd(Thread thread) {
-        InterruptedException last = null;
-        thread.start();
-        while (thread.isAlive()) {
-            try {
-                thread.join();
-            } catch (InterruptedException interrupted) {
-                last = interrupted;
-                thread.interrupt();
-            }
-        }
-        return Thread.interrupted() ? new InterruptedException() : last;
-    }
-
-    /**
-     * Tells the present elected leader, and then each change of it or of its data, until this thread is interrupted.
-     * An empty value means that nobody leads.
-     *
-     * @throws TenureException of the kind NOT_APPLIED if no replica served it within the timeout
-     */
-    public void observe(Consumer<Optional<Leader>> observer) throws InterruptedException {
-        Optional<Leader> last = null;
-        while (true) {
-            try (Watch watch = acquire.client().watch(Selection.named(acquire.name()))) {
-                for (boolean first = true; ; first = false) {
-                    var changes = watch.next().events().stream().map(Election::leaderAfter).toList();
-                    for (var next : first && changes.isEmpty() ? List.of(Optional.<Leader>empty()) : changes) {
-                        if (!next.equals(last)) {
-                            observer.accept(next);
-                        }
-                        last = next;
-                    }
-                }
-            } catch (TenureException failure) {
-                if (!failure.status().equals("OUT_OF_RANGE")) {
-                    throw failure;
-                }
-            }
-        }
-    }
-
-    /**
-     * Like {@link #observe}, but outlasts any outage. The observer gets the last known elected leader, and whether
-     * there is contact with a quorum, whenever either changes. Quick changes may come as one.
+     * Gives the observer the last known leader, and whether there is contact with a quorum, at the start and whenever
+     * either changes. Quick changes may come as one. An empty leader means that nobody leads. It keeps reconnecting
+     * during an outage, and runs until this thread is interrupted.
      */
     public void observeStates(BiConsumer<Optional<Leader>, Boolean> observer) throws InterruptedException {
         var contact = new Contact(Clock.now());

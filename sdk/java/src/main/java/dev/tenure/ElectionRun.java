@@ -134,7 +134,7 @@ final class ElectionRun {
         }
         Lease lease;
         try {
-            WaitListener listener = candidacy.listener(CredentialGrace.FOREVER);
+            WaitListener listener = candidacy.listener();
             lease = request.run(Long.MAX_VALUE, withdrawal, release -> withdrawn = release, listener).orElseThrow();
         } catch (InterruptedException interrupted) {
             signals.noteInterrupt();

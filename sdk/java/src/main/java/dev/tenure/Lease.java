@@ -29,6 +29,7 @@ public final class Lease implements AutoCloseable {
     /** The source of that work's interrupts, or null. */
     volatile Interrupter interrupter;
     volatile boolean isLossLogged;
+    volatile String successorAtClose = "";
     private final Acquire request;
     private final AtomicInteger releasesPrepared = new AtomicInteger();
     private volatile boolean isReleaseConfirmed;
@@ -362,7 +363,7 @@ public final class Lease implements AutoCloseable {
             }
         } catch (TenureException failure) {
             if (!failure.reason().equals("HOLD_ENDED")) {
-                throw failure.ofNewCall();
+                throw failure;
             }
             hold.ended.complete(failure.endReason);
             hold.registration.drop();
@@ -480,7 +481,7 @@ public final class Lease implements AutoCloseable {
             } else {
                 // A lost lease gets little time, because the program waits to be told of the loss.
                 boolean lasts = work != null && hold.awaitsRelease() || hold.remaining(Clock.now()) > 0;
-                releaseQuietly(lasts ? client.transport.timeout : LOST_RELEASE_TIMEOUT);
+                releaseQuietly(lasts ? client.transport.timeout : LOST_RELEASE_TIMEOUT, successorAtClose);
             }
         } finally {
             if (work != null && work.hasEnded()) {

@@ -23,7 +23,8 @@ public final class LeaseBuilder {
     private Duration duration = Duration.ofSeconds(15);
     private Duration stopBefore;
     private boolean claimFirst = true;
-    private boolean releaseOnError = true;
+    /** Null unless the application has set it. */
+    private Boolean releaseOnError;
     private boolean guarded = true;
     private byte[] data = {};
     private Map<String, String> labels = Map.of();
@@ -74,9 +75,9 @@ public final class LeaseBuilder {
     }
 
     /**
-     * Sets whether the lease is released if the work of an election or of {@link #runOnce} throws, which is the
-     * default. A successor can then start while other threads of that work are in the middle of a step. With false,
-     * the lease is lost with the reason WORK_FAILED, and is left to expire.
+     * Sets whether the lease is released if the work of {@link #runOnce} throws, which is the default. A successor can
+     * then start while other threads of that work are in the middle of a step. With false, the lease is lost with the
+     * reason WORK_FAILED, and is left to expire. Elections always do that, and reject true.
      */
     public LeaseBuilder releaseOnError(boolean releaseOnError) {
         this.releaseOnError = releaseOnError;
@@ -194,7 +195,9 @@ public final class LeaseBuilder {
         if (reclaim) {
             throw TenureException.misuse("an election cannot reclaim, because two candidates would lead: leave it out");
         } else if (limit != null || weight != null || shared) {
-            throw TenureException.misuse("an election has one elected leader: leave limit, weight and shared out");
+            throw TenureException.misuse("an election has one leader: leave limit, weight and shared out");
+        } else if (Boolean.TRUE.equals(releaseOnError)) {
+            throw TenureException.misuse("an election always lets its lease expire on error: leave releaseOnError out");
         }
         var all = new HashMap<>(labels);
         all.putIfAbsent("tenure.dev/kind", "election");
@@ -279,7 +282,7 @@ public final class LeaseBuilder {
         var terms = Hold.Terms.of(nanos, stopBefore);
         String kind = dueTime == null ? "lease" : "run";
         return new Acquire(client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, standing,
-                onQueued == null ? position -> {} : onQueued, dueTime, claimFirst, releaseOnError, client.namespace,
-                null, guarded ? kind : null);
+                onQueued == null ? position -> {} : onQueued, dueTime, claimFirst,
+                !Boolean.FALSE.equals(releaseOnError), client.namespace, null, guarded ? kind : null);
     }
 }

@@ -36,26 +36,6 @@ public record LeaseInfo(
         Optional<Duration> yieldIn, int shards, Optional<Instant> dueTime, Optional<Instant> doneUntil,
         Optional<Results> results, String jobState, Optional<Instant> nextDueTime) {
 
-    /** Describes a lease that has no results, and no record of a job. */
-    public LeaseInfo(
-            String namespace, String name, String state, String holder, byte[] holderData, long token,
-            Map<String, String> labels, Map<String, String> annotations, Duration duration, Duration expiresIn,
-            int waiters, long revision, OptionalInt number, int subleases, long limit, long weight, long priority,
-            Optional<Duration> yieldIn, int shards, Optional<Instant> dueTime, Optional<Instant> doneUntil) {
-        this(namespace, name, state, holder, holderData, token, labels, annotations, duration, expiresIn, waiters,
-                revision, number, subleases, limit, weight, priority, yieldIn, shards, dueTime, doneUntil,
-                Optional.empty(), "", Optional.empty());
-    }
-
-    /** Describes a lease that is not shared, has no priority and no runs, and does not yield. */
-    public LeaseInfo(
-            String namespace, String name, String state, String holder, byte[] holderData, long token,
-            Map<String, String> labels, Map<String, String> annotations, Duration duration, Duration expiresIn,
-            int waiters, long revision) {
-        this(namespace, name, state, holder, holderData, token, labels, annotations, duration, expiresIn, waiters,
-                revision, OptionalInt.empty(), 0, 0, 0, 0, Optional.empty(), 0, Optional.empty(), Optional.empty());
-    }
-
     static LeaseInfo of(Json lease) {
         return new LeaseInfo(
                 lease.text("namespace"), lease.text("name"), lease.text("state"), lease.text("holder"),

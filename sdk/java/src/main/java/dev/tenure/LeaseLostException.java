@@ -8,7 +8,7 @@ public final class LeaseLostException extends RuntimeException {
     transient Hold hold;
 
     LeaseLostException(String reason, Throwable cause) {
-        super("the hold is over: " + reason, cause);
+        super("the lease is no longer held: " + reason, cause);
         this.reason = reason;
     }
 

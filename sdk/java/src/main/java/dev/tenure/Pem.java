@@ -9,11 +9,13 @@ import java.security.PrivateKey;
 import java.security.PublicKey;
 import java.security.Signature;
 import java.security.cert.Certificate;
+import java.security.cert.CertificateException;
 import java.security.cert.CertificateFactory;
 import java.security.interfaces.RSAKey;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.ArrayList;
 import java.util.Base64;
+import java.util.Collection;
 import java.util.List;
 import java.util.regex.MatchResult;
 import java.util.regex.Pattern;
@@ -22,24 +24,24 @@ import java.util.regex.Pattern;
 final class Pem {
     /** A section, whose groups are its label and its body. */
     private static final Pattern SECTION =
-            Pattern.compile("-----BEGIN ([A-Z0-9 ]+)-----(.*?)(?=-----END |-----BEGIN |\\z)", Pattern.DOTALL);
+            Pattern.compile("-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \\1-----", Pattern.DOTALL);
+    /** This also matches what is left of a damaged mark. */
+    private static final Pattern MARK = Pattern.compile("-----(BEGIN|END)|(BEGIN|END) CERTIFICATE");
 
     private Pem() {}
 
     /** Returns at least one certificate, and skips keys and text. */
     static List<Certificate> certificates(Object file, byte[] content) throws IOException {
         var found = new ArrayList<Certificate>();
-        List<MatchResult> sections = sections(content);
         try {
             var factory = CertificateFactory.getInstance("X.509");
-            for (MatchResult section : sections) {
-                if (section.group(1).endsWith("CERTIFICATE") || section.group(1).equals("PKCS7")) {
-                    found.addAll(factory.generateCertificates(new ByteArrayInputStream(body(section))));
-                }
-            }
-            if (sections.isEmpty()) {
-                // The factory also reads DER.
+            // DER begins with a sequence of a long length, which no text does.
+            if (content.length > 1 && content[0] == 0x30 && (content[1] & 0xfc) == 0x80) {
                 found.addAll(factory.generateCertificates(new ByteArrayInputStream(content)));
+            } else {
+                for (MatchResult section : sections(file, content)) {
+                    found.addAll(certificatesIn(section, factory));
+                }
             }
         } catch (GeneralSecurityException | IllegalArgumentException error) {
             throw new IOException("certificate " + (found.size() + 1) + " in " + file + " is not valid PEM", error);
@@ -50,9 +52,24 @@ final class Pem {
         return found;
     }
 
+    private static Collection<? extends Certificate> certificatesIn(MatchResult section, CertificateFactory factory)
+            throws CertificateException {
+        if (section.group(1).equals("PKCS7")) {
+            return factory.generateCertificates(new ByteArrayInputStream(body(section)));
+        } else if (!section.group(1).endsWith("CERTIFICATE")) {
+            return List.of();
+        }
+        var body = new ByteArrayInputStream(body(section));
+        Certificate certificate = factory.generateCertificate(body);
+        if (body.available() > 0) {
+            throw new CertificateException("data follows the certificate");
+        }
+        return List.of(certificate);
+    }
+
     /** Returns the private half of a public key. It may have the form PKCS #8, PKCS #1 or SEC 1. */
     static PrivateKey key(Object file, byte[] content, PublicKey half) throws IOException {
-        MatchResult section = sections(content).stream().filter(each -> each.group(1).endsWith("PRIVATE KEY"))
+        MatchResult section = sections(file, content).stream().filter(each -> each.group(1).endsWith("PRIVATE KEY"))
                 .findFirst().orElseThrow(() -> new IOException(file + " must have a private key in PEM form"));
         if (section.group(1).startsWith("ENCRYPTED") || section.group(2).contains("4,ENCRYPTED")) {
             throw new IOException("the key in " + file + " is encrypted: decrypt it with openssl pkey");
@@ -70,8 +87,14 @@ final class Pem {
         }
     }
 
-    private static List<MatchResult> sections(byte[] content) {
-        return SECTION.matcher(TextFile.decode(content)).results().toList();
+    /** Fails rather than skip a damaged section, with which a bundle would lose a CA. */
+    private static List<MatchResult> sections(Object file, byte[] content) throws IOException {
+        String text = TextFile.decode(file, content);
+        List<MatchResult> sections = SECTION.matcher(text).results().toList();
+        if (MARK.matcher(text).results().count() != 2L * sections.size()) {
+            throw new IOException(file + " has a damaged PEM block: repair or remove it");
+        }
+        return sections;
     }
 
     private static byte[] body(MatchResult section) {

@@ -104,7 +104,7 @@ final class Place {
         call.listener = credentials;
         call.maxSilence = Acquire.MAX_QUEUE_SILENCE;
         call.check = answer -> {
-            if (Stream.of("granted", "queued", "denied", "ended", "offered").noneMatch(answer::has)) {
+            if (Stream.of("queued", "denied", "ended", "offered").noneMatch(answer::has)) {
                 throw TenureException.unknown("the response is neither a queue position nor an offer");
             }
         };
@@ -138,10 +138,6 @@ final class Place {
 
     /** Throws unless the request may be sent again after this last message. */
     private void checkEnd(Json last) {
-        // The request names no wait, so a replica that ignores the shards grants or denies the lease at once.
-        if (last.has("granted") || last.has("denied") && !joined.isDone()) {
-            throw Standing.ignored("the shards");
-        }
         String reason = last.get("ended").text("reason");
         if (last.has("ended") && !List.of("DETACHED", "UNCLAIMED").contains(reason)) {
             String why = reason.equals("RECLAIMED")

@@ -12,7 +12,7 @@ import java.util.Map;
 
 /**
  * Collects the facts for the holder report of one hold, which tells the cluster with each release why the holder
- * stopped. The report travels in a header, because old replicas reject unknown fields but ignore unknown headers.
+ * stopped.
  * Noting a fact needs no memory, so it works on a full heap.
  */
 final class Report {

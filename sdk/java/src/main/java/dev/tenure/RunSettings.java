@@ -3,7 +3,7 @@ package dev.tenure;
 import java.time.Duration;
 import java.util.function.Consumer;
 
-/** The settings that only {@link Election#runUntil} and {@link Elector} use. Callbacks are null unless they are set. */
+/** The settings of {@link Election#runUntil} and {@link Elector}. Callbacks are null unless they are set. */
 final class RunSettings {
     /** The timing of the lease. */
     final Hold.Terms terms;

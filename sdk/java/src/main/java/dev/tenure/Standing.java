@@ -1,6 +1,5 @@
 package dev.tenure;
 
-import dev.tenure.TenureException.Kind;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
@@ -28,7 +27,7 @@ record Standing(Long limit, Long weight, boolean shared, long priority, Duration
         return limit != null || shared;
     }
 
-    /** Returns only the fields that are set, because a replica of an earlier release refuses them. */
+    /** Returns only the fields that are set. */
     Map<String, Object> fields() {
         var fields = new HashMap<String, Object>();
         fields.put("share", hasShare() ? share() : null);
@@ -39,22 +38,7 @@ record Standing(Long limit, Long weight, boolean shared, long priority, Duration
         return fields;
     }
 
-    /** Throws unless a grant repeats the share and the priority of its request. */
-    void checkGrant(LeaseInfo granted) {
-        var share = Map.of("limit", granted.limit(), "weight", granted.weight());
-        if (hasShare() && (granted.number().isEmpty() || !share.equals(share()))) {
-            throw ignored("limit or shared");
-        } else if (priority != 0 && granted.priority() != priority) {
-            throw ignored("priority");
-        }
-    }
-
     private Map<String, Long> share() {
         return Map.of("limit", Objects.requireNonNullElse(limit, 0L), "weight", Objects.requireNonNullElse(weight, 1L));
-    }
-
-    static TenureException ignored(String option) {
-        String message = "the grant ignores " + option + ", so it is given up: " + TenureException.TOO_OLD;
-        return new TenureException(Kind.REFUSED, message, null);
     }
 }

@@ -17,8 +17,6 @@ public final class TenureException extends RuntimeException {
         OUTCOME_UNKNOWN
     }
 
-    static final String TOO_OLD = "the replica is too old for this, so upgrade the cluster";
-
     private static final long serialVersionUID = 1;
     private static final List<String> STATUS_NAMES = List.of(
             "OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND", "ALREADY_EXISTS",
@@ -76,10 +74,6 @@ public final class TenureException extends RuntimeException {
         return retryAfter;
     }
 
-    boolean isTooOld() {
-        return kind == Kind.MISUSE && getMessage().endsWith(TOO_OLD);
-    }
-
     boolean isUnauthenticated() {
         return status.equals("UNAUTHENTICATED");
     }
@@ -110,11 +104,6 @@ public final class TenureException extends RuntimeException {
         return new TenureException(status, reason, message, retryAfter);
     }
 
-    /** Returns the failure to throw for a call that replicas of an earlier release lack. */
-    TenureException ofNewCall() {
-        return status.equals("UNIMPLEMENTED") ? reworded(getMessage() + "; " + TOO_OLD) : this;
-    }
-
     /** Returns the failure of a request that the cluster has ended for this reason. */
     static TenureException ended(String reason, String message) {
         var failure = new TenureException(Kind.REFUSED, message, null);
@@ -143,13 +132,9 @@ public final class TenureException extends RuntimeException {
             String text = url + ": " + Mismatch.WRONG_PORT + " (HTTP status " + httpStatus + ")";
             return new TenureException(Kind.OUTCOME_UNKNOWN, text, new Mismatch(Mismatch.WRONG_PORT, null));
         } else if (reason.isEmpty()) {
-            return unknown(url + ": the answer with HTTP status " + httpStatus + " is not from a replica");
+            return unknown(url + ": the response with HTTP status " + httpStatus + " is not from a replica");
         }
-        String message = error.text("message");
-        // These are the words with which released replicas refuse a field that they do not know.
-        boolean isUnknown = message.contains("unrecognized field name") || message.contains("no such parameter");
-        String advice = isUnknown && error.text("status").equals("INVALID_ARGUMENT") ? "; " + TOO_OLD : "";
-        var failure = new TenureException(error.text("status"), reason, url + ": " + message + advice, delay);
+        var failure = new TenureException(error.text("status"), reason, url + ": " + error.text("message"), delay);
         failure.endReason = info.get("metadata").text("reason");
         return failure;
     }

@@ -2,6 +2,7 @@ package dev.tenure;
 
 import java.time.Duration;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
@@ -55,6 +56,11 @@ public final class Term {
         this.currentCause = currentCause;
     }
 
+    /** Returns the name of this candidate. */
+    public String holder() {
+        return lease.holder();
+    }
+
     /** Returns the fencing token, which is larger than those of all earlier terms. */
     public long token() {
         return lease.token();
@@ -87,6 +93,36 @@ public final class Term {
      */
     public boolean isLeader() {
         return lease.hold.remaining(Clock.now()) > 0 && !lease.work.hasEnded();
+    }
+
+    /** Reads the clock, and returns how long the term lasts if no renewal succeeds. */
+    public Duration remaining() {
+        return lease.work.hasEnded() ? Duration.ZERO : lease.remaining();
+    }
+
+    /** Reads the clock, and throws a {@link LeaseLostException} with the reason once the lease is no longer held. */
+    public void check() {
+        lease.check();
+    }
+
+    /** Does what {@link Lease#lost} does, for work that goes on for a while after a shutdown or a yield. */
+    public CompletableFuture<LeaseLostException> lost() {
+        return lease.lost();
+    }
+
+    /** Returns what is left of the drain time, or nothing if nobody has asked this leader to yield. */
+    public Optional<Duration> yieldIn() {
+        return lease.yieldIn();
+    }
+
+    /** Sets the result that the release reports. Work that throws is followed by no release. */
+    public void setResult(HoldResult result) {
+        lease.setResult(result);
+    }
+
+    /** Names the waiter to which the release hands the lease. If none of that name waits, the first is next. */
+    public void setSuccessor(String holder) {
+        lease.successorAtClose = Lease.checkedSuccessor(holder);
     }
 
     /** Waits until the term is cancelled, as {@link #awaitCancellation(Duration)} does. */

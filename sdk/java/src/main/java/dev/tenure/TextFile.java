@@ -1,13 +1,14 @@
 package dev.tenure;
 
 import java.io.IOException;
-import java.nio.charset.Charset;
+import java.nio.ByteBuffer;
+import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.regex.Pattern;
 
-/** Reads files as any editor or shell saves them. Its errors name the option, and never show the content. */
+/** Reads the files of credentials. Its errors name the option, and never show the content. */
 final class TextFile {
     /** The bound of a file, which is many times the size of a bundle with all public authorities. */
     private static final int MAX_BYTES = 16 << 20;
@@ -33,27 +34,23 @@ final class TextFile {
         return content;
     }
 
-    /** Returns the text of UTF-8, of the UTF-16 of Windows PowerShell or of UTF-32, without byte order marks. */
-    static String decode(byte[] content) {
-        // The command copy of Windows ends a file with Ctrl-Z.
-        return new String(content, charset(content)).replace("\ufeff", "").replace("\u001a", "");
+    /** Returns UTF-8 text. The source is the name for the error. */
+    static String decode(Object source, byte[] content) throws IOException {
+        String problem = source + " is not UTF-8 text: save it as UTF-8, not as UTF-16";
+        try {
+            String text = StandardCharsets.UTF_8.newDecoder().decode(ByteBuffer.wrap(content)).toString();
+            // NULs are valid UTF-8, but come from a wider encoding.
+            if (text.contains("\0")) {
+                throw new IOException(problem);
+            }
+            return text;
+        } catch (CharacterCodingException malformed) {
+            throw new IOException(problem, malformed);
+        }
     }
 
-    /** Removes byte order marks, and the spaces and line breaks around a value. */
+    /** Removes a byte order mark, and the spaces and line breaks around a value. */
     static String trim(String text) {
-        return text.replace("\ufeff", "").replace('\u00a0', ' ').strip();
-    }
-
-    private static Charset charset(byte[] content) {
-        if (content.length < 4) {
-            return StandardCharsets.UTF_8;
-        }
-        // Credentials are ASCII, so the zeros of the first character tell the encoding if there is no byte order mark.
-        if (content[0] == 0 || content[0] == (byte) 0xfe && content[1] == (byte) 0xff) {
-            return content[1] == 0 ? Charset.forName("UTF-32BE") : StandardCharsets.UTF_16BE;
-        } else if (content[1] == 0 || content[0] == (byte) 0xff && content[1] == (byte) 0xfe) {
-            return content[2] == 0 && content[3] == 0 ? Charset.forName("UTF-32LE") : StandardCharsets.UTF_16LE;
-        }
-        return StandardCharsets.UTF_8;
+        return text.substring(text.startsWith("\ufeff") ? 1 : 0).replace('\u00a0', ' ').strip();
     }
 }

@@ -147,6 +147,7 @@ final class Transport {
             if (lastToken == null) {
                 throw new TenureException(Kind.NOT_APPLIED, error.getMessage(), error);
             }
+            warnings.warn("the last token stays in use", error);
         }
         if (text.isEmpty() && lastToken != null) {
             return lastToken;

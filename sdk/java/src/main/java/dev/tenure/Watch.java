@@ -23,12 +23,7 @@ public final class Watch implements AutoCloseable {
      */
     public record Event(
             String type, LeaseInfo lease, String previousHolder, String reason, long revision,
-            Optional<HoldResult> result) {
-        /** Describes a change without a result. */
-        public Event(String type, LeaseInfo lease, String previousHolder, String reason, long revision) {
-            this(type, lease, previousHolder, reason, revision, Optional.empty());
-        }
-    }
+            Optional<HoldResult> result) {}
 
     /** The next changes, and the revision after which another watch would go on from here. */
     public record Update(List<Event> events, long revision) {}

@@ -3,6 +3,7 @@ package dev.tenure;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.temporal.ChronoUnit;
+import java.util.concurrent.CompletableFuture;
 
 /** Campaigns for ever in the chaos scenario, and prints the times for which it believes that it leads. */
 final class Candidate {
@@ -17,20 +18,24 @@ final class Candidate {
         Election election = client.lease(args[2]).holder(args[3]).duration(duration).election();
         while (true) {
             try {
-                for (Lease lease = election.campaign(); ; lease.check()) {
-                    // The wall clock is read first, so that a pause between the two readings cannot lengthen the claim.
-                    long wall = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
-                    long left = lease.remaining().toNanos() / 1000;
-                    if (left > 0) {
-                        System.out.print("LEADS " + wall + " " + (wall + left) + " " + lease.token() + "\n");
-                        System.out.flush();
-                    }
-                    Thread.sleep(REPORT_INTERVAL_MS);
-                }
-            } catch (TenureException | LeaseLostException error) {
+                election.runUntil(new CompletableFuture<>(), Candidate::report);
+            } catch (TenureException error) {
                 System.err.println(error);
-                Thread.sleep(REPORT_INTERVAL_MS);
             }
+            Thread.sleep(REPORT_INTERVAL_MS);
+        }
+    }
+
+    private static void report(Term term) {
+        while (term.isLeader()) {
+            // The wall clock is read first, so that a pause between the two readings cannot lengthen the claim.
+            long wall = ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
+            long left = term.remaining().toNanos() / 1000;
+            if (left > 0) {
+                System.out.print("LEADS " + wall + " " + (wall + left) + " " + term.token() + "\n");
+                System.out.flush();
+            }
+            Waits.pause(REPORT_INTERVAL_MS * Clock.MILLISECOND);
         }
     }
 }

@@ -22,23 +22,24 @@ import java.util.concurrent.Semaphore;
 
 /** Checks that closing a client releases no lease while its work runs. */
 final class CloseTests {
+    private static final Instant DUE = Instant.ofEpochSecond(1);
+
     private CloseTests() {}
 
     public static void closingWaitsForEachKindOfWork() throws Exception {
         Client client = client();
-        var started = new CountDownLatch(3);
+        var started = new CountDownLatch(2);
         var gate = new Semaphore(0);
         Runnable step = () -> {
             started.countDown();
             gate.acquireUninterruptibly();
         };
         // The time to stop keeps close waiting on a busy machine.
-        Election older = client.lease("close-run").duration(LONG).stopBefore(Duration.ofSeconds(20)).election();
+        Election election = client.lease("close-until").duration(LONG).stopBefore(Duration.ofSeconds(20)).election();
         var given = new CompletableFuture<Term>();
-        var run = background(() -> older.run(lease -> step.run()));
         var job = background(
-                () -> client.lease("close-job").duration(LONG).runOnce(Instant.ofEpochSecond(1), lease -> step.run()));
-        var until = runUntil(client.lease("close-until").duration(LONG).election(), new CompletableFuture<>(), term -> {
+                () -> client.lease("close-job").duration(LONG).runOnce(DUE, lease -> step.run()));
+        var until = runUntil(election, new CompletableFuture<>(), term -> {
             given.complete(term);
             step.run();
         });
@@ -46,21 +47,20 @@ final class CloseTests {
         started.await();
         var closing = background(client::close);
         eventually(() -> state("close-plain").equals("FREE"));
-        List<String> names = List.of("close-run", "close-job", "close-until");
+        List<String> names = List.of("close-job", "close-until");
         for (String name : names) {
             equal(state(name), "HELD");
         }
-        equal(List.of(closing.isDone(), older.isLeader(), given.get().isLeader(), given.get().cancellationCause()),
+        equal(List.of(closing.isDone(), election.isLeader(), given.get().isLeader(), given.get().cancellationCause()),
                 List.of(false, false, false, Optional.of(Term.Cause.SHUTDOWN)));
-        gate.release(3);
+        gate.release(2);
         closing.get();
         for (String name : names) {
             equal(List.of(state(name), logged(name)), List.of("FREE", 0L));
         }
-        equal(((LeaseLostException) failure(run)).reason(), "RELEASED");
         // The job may have returned because it was told to stop, so another process must be able to repeat it.
         equal(((LeaseLostException) failure(job)).reason(), "RELEASED");
-        equal(client().lease("close-job").runOnce(Instant.ofEpochSecond(1), lease -> {}), true);
+        equal(client().lease("close-job").runOnce(DUE, lease -> {}), true);
         until.get();
     }
 
@@ -68,7 +68,7 @@ final class CloseTests {
         Client client = client();
         var started = new CountDownLatch(1);
         var gate = new Semaphore(0);
-        var run = background(() -> client.lease("close-slow").duration(LONG).election().run(lease -> {
+        var run = background(() -> client.lease("close-slow").duration(LONG).runOnce(DUE, lease -> {
             started.countDown();
             gate.acquireUninterruptibly();
         }));
@@ -81,9 +81,9 @@ final class CloseTests {
     }
 
     public static void workThatClosesItsClientLetsItsLeaseExpire() throws Exception {
-        Client older = client();
-        fails(LeaseLostException.class, () -> older.lease("close-self").duration(LONG).election().run(lease -> {
-            older.close();
+        Client runner = client();
+        fails(LeaseLostException.class, () -> runner.lease("close-self").duration(LONG).runOnce(DUE, lease -> {
+            runner.close();
         }));
         Client client = client();
         client.lease("close-own").duration(LONG).election().runUntil(new CompletableFuture<>(), term -> client.close());

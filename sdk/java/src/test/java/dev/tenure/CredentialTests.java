@@ -5,7 +5,6 @@ import static dev.tenure.Runner.equal;
 import static dev.tenure.Runner.fails;
 import static dev.tenure.Support.MEDIUM;
 import static dev.tenure.Support.SHORT;
-import static dev.tenure.Support.background;
 import static dev.tenure.Support.eventually;
 import static dev.tenure.Support.logged;
 import static dev.tenure.Support.runUntil;
@@ -86,24 +85,19 @@ final class CredentialTests {
         Path file = Files.createTempFile("token", "");
         Runner.CLEANUPS.push(() -> Files.delete(file));
         try (Client client = secure().tokenFile(Files.writeString(file, "wrong")).build()) {
-            Election older = client.lease("late-older").election();
-            Election newer = client.lease("late-newer").election();
-            equal(fails(TenureException.class, older::campaign).status(), "UNAUTHENTICATED");
-            fails(TenureException.class, () -> newer.runUntil(new CompletableFuture<>(), term -> {}));
+            Election election = client.lease("late-election").election();
+            var newcomer = runUntil(election, new CompletableFuture<>(), term -> {});
+            equal(((TenureException) Support.failure(newcomer)).status(), "UNAUTHENTICATED");
             Files.writeString(file, secret("token"));
-            older.run(lease -> {});
-            newer.runUntil(new CompletableFuture<>(), term -> {});
+            election.runUntil(new CompletableFuture<>(), term -> {});
 
             Files.writeString(file, "wrong");
-            var runs = List.of(
-                    background(() -> older.run(lease -> {})), runUntil(newer, new CompletableFuture<>(), term -> {}));
-            eventually(() -> older.status().lastError().isPresent() && newer.status().lastError().isPresent());
+            var run = runUntil(election, new CompletableFuture<>(), term -> {});
+            eventually(() -> election.status().lastError().isPresent());
             Thread.sleep(1000);
             Files.writeString(file, secret("token"));
-            for (var run : runs) {
-                run.get();
-            }
-            equal(List.of(older.status().terms(), newer.status().terms()), List.of(2L, 2L));
+            run.get();
+            equal(election.status().terms(), 2L);
         }
     }
 

@@ -6,8 +6,6 @@ import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.io.PrintWriter;
 import java.io.StringWriter;
-import java.lang.reflect.InvocationTargetException;
-import java.lang.reflect.Method;
 import java.math.BigDecimal;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
@@ -19,11 +17,13 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.OptionalInt;
 import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /** Translates the commands of the suite of behaviour, which sdk-tests/README.md describes, into calls. */
 final class Driver {
@@ -35,9 +35,25 @@ final class Driver {
         }
     }
 
+    /** A term whose work ignores its cancellation, and returns at the shutdown. */
+    private record KeptTerm(Term term, CompletableFuture<Void> shutdown, Future<Void> ended) {
+        Map<String, Object> use(Json command) throws Exception {
+            switch (command.text("do")) {
+                case "held":
+                    return Map.of("held", term.isLeader());
+                case "yielding":
+                    return Map.of("requested", term.awaitCancellation(patience(command)));
+                default:
+                    shutdown.complete(null);
+                    outcome(ended);
+                    return Map.of();
+            }
+        }
+    }
+
     private final Map<String, Lease> leases = new HashMap<>();
-    /** The values have the type ShardGroup. */
-    private final Map<String, Object> groups = new HashMap<>();
+    private final Map<String, KeptTerm> terms = new HashMap<>();
+    private final Map<String, ShardGroup> groups = new HashMap<>();
     private Client client;
 
     public static void main(String[] args) throws IOException {
@@ -69,6 +85,9 @@ final class Driver {
 
     private Map<String, Object> run(Json command) throws Exception {
         String name = command.text("name");
+        if (terms.containsKey(name) && List.of("held", "yielding", "release").contains(command.text("do"))) {
+            return terms.get(name).use(command);
+        }
         switch (command.text("do")) {
             case "connect" -> {
                 client = connect(command);
@@ -81,16 +100,15 @@ final class Driver {
                 return Map.of("tokens", acquireAll(command));
             }
             case "campaign" -> {
-                return keep(command, options(client, command).election().campaign());
+                return Map.of("token", campaign(command).token());
             }
             case "held" -> {
                 return Map.of("held", !leases.get(name).remaining().isZero());
             }
             case "yielding" -> {
                 Lease lease = leases.get(name);
-                boolean requested = comes((Future<?>) call(lease, "yieldRequested"), command);
-                Optional<?> left = (Optional<?>) call(lease, "yieldIn");
-                return with("requested", requested, "yield_in_ms", left.map(time -> ((Duration) time).toMillis()));
+                boolean requested = comes(lease.yieldRequested(), command);
+                return with("requested", requested, "yield_in_ms", lease.yieldIn().map(Duration::toMillis));
             }
             case "lost" -> {
                 var lost = leases.get(name).lost();
@@ -102,7 +120,7 @@ final class Driver {
             }
             case "release" -> {
                 if (command.has("successor")) {
-                    call(leases.get(name), "releaseTo", command.text("successor"));
+                    leases.get(name).releaseTo(command.text("successor"));
                 } else {
                     leases.get(name).release();
                 }
@@ -118,38 +136,49 @@ final class Driver {
         return Map.of();
     }
 
-    private void lead(Json command) throws Exception {
+    private Term campaign(Json command) throws Exception {
         Election election = options(client, command).election();
-        try {
-            election.run(lease -> {
-                try {
-                    Thread.sleep(Long.MAX_VALUE);
-                } catch (InterruptedException stop) {
-                    if (isSet(command, "fail")) {
-                        throw new WorkFailed();
-                    }
-                }
-            });
-        } catch (LeaseLostException lost) {
-            election.run(lease -> { });
-        }
+        var elected = new CompletableFuture<Term>();
+        var shutdown = new CompletableFuture<Void>();
+        var ended = new CompletableFuture<Void>();
+        Transport.daemon(() -> {
+            try {
+                election.runUntil(shutdown, term -> {
+                    elected.complete(term);
+                    shutdown.join();
+                });
+                ended.complete(null);
+                elected.completeExceptionally(new IllegalStateException("runUntil has returned without a term"));
+            } catch (RuntimeException | InterruptedException failure) {
+                ended.completeExceptionally(failure);
+                elected.completeExceptionally(failure);
+            }
+        }).start();
+        Term term = outcome(elected);
+        terms.put(command.text(command.has("as") ? "as" : "name"), new KeptTerm(term, shutdown, ended));
+        return term;
     }
 
-    private void leadOnce(Json command) throws Exception {
-        try {
-            options(client, command).election().run(lease -> {
-                try {
-                    Thread.sleep(isSet(command, "until_stopped") ? Long.MAX_VALUE : 0);
-                } catch (InterruptedException stop) {
-                    // The work is told to stop, and ends well.
-                }
+    private void lead(Json command) throws Exception {
+        var count = new AtomicInteger();
+        options(client, command).election().runUntil(new CompletableFuture<>(), term -> {
+            if (count.incrementAndGet() == 1) {
+                term.awaitCancellation();
                 if (isSet(command, "fail")) {
                     throw new WorkFailed();
                 }
-            });
-        } catch (LeaseLostException | WorkFailed ended) {
-            // The scene reads the result from the cluster.
-        }
+            }
+        });
+    }
+
+    private void leadOnce(Json command) throws Exception {
+        var shutdown = new CompletableFuture<Void>();
+        options(client, command).election().runUntil(shutdown, term -> {
+            if (isSet(command, "until_stopped")) {
+                term.awaitCancellation();
+            }
+            shutdown.complete(null);
+        });
     }
 
     /** Runs a command for shards or scheduled runs. */
@@ -157,31 +186,34 @@ final class Driver {
         Instant due = Instant.ofEpochMilli(command.number("due_ms"));
         switch (command.text("do")) {
             case "join" -> {
-                groups.put(name, call(options(client, command), "shardGroup", (int) command.number("count")));
+                groups.put(name, options(client, command).shardGroup((int) command.number("count")));
             }
             case "next_shard" -> {
                 return nextShard(name, patience(command));
             }
             case "close_client" -> client.close();
-            case "leave" -> call(groups.get(name), "leave");
-            case "close_group" -> call(groups.get(name), isSet(command, "keep") ? "closeKeepingShards" : "close");
+            case "leave" -> groups.get(name).leave();
+            case "close_group" -> {
+                if (isSet(command, "keep")) {
+                    groups.get(name).closeKeepingShards();
+                } else {
+                    groups.get(name).close();
+                }
+            }
             case "once" -> {
-                List<?> arguments = command.has("wait_ms") ? List.of(due, patience(command)) : List.of(due);
-                var run = (Optional<?>) call(options(client, command), "once", arguments.toArray());
-                return run.isPresent() ? keep(command, (Lease) run.get()) : Collections.singletonMap("token", null);
+                LeaseBuilder job = options(client, command);
+                Optional<Lease> run = command.has("wait_ms") ? job.once(due, patience(command)) : job.once(due);
+                return run.isPresent() ? keep(command, run.get()) : Collections.singletonMap("token", null);
             }
-            case "set_result" -> {
-                Object result = Class.forName("dev.tenure.HoldResult").getConstructors()[0]
-                        .newInstance(isSet(command, "fail"), (int) command.number("code"), command.text("message"));
-                call(leases.get(name), "setResult", result);
-            }
+            case "set_result" -> leases.get(name).setResult(
+                    new HoldResult(isSet(command, "fail"), (int) command.number("code"), command.text("message")));
             case "results" -> {
-                Object results = ((Optional<?>) call(client.get(name).orElseThrow(), "results")).orElseThrow();
-                Object last = call(results, "last");
-                return Map.of("failures", call(results, "failures"), "failed", call(last, "failed"),
-                        "code", call(last, "code"), "message", call(last, "message"));
+                Results results = client.get(name).orElseThrow().results().orElseThrow();
+                HoldResult last = results.last();
+                return Map.of("failures", results.failures(), "failed", last.failed(), "code", last.code(),
+                        "message", last.message());
             }
-            case "complete" -> call(leases.get(name), "complete");
+            case "complete" -> leases.get(name).complete();
             case "run_once" -> {
                 return Map.of("ran", runOnce(command, due));
             }
@@ -194,11 +226,11 @@ final class Driver {
         Map<String, Object> answer = with("ended", false, "token", Optional.empty());
         answer.put("number", null);
         try {
-            var next = (Optional<?>) call(groups.get(name), "next", wait);
+            Optional<Lease> next = groups.get(name).next(wait);
             answer.put("ended", next.isEmpty());
             if (next.isPresent()) {
-                int number = ((OptionalInt) call(next.get(), "number")).orElseThrow();
-                answer.putAll(keep(new Json(Map.of("name", name + ":" + number)), (Lease) next.get()));
+                int number = next.get().number().orElseThrow();
+                answer.putAll(keep(new Json(Map.of("name", name + ":" + number)), next.get()));
             }
         } catch (TimeoutException over) {
             // No shard has come, and the group goes on.
@@ -209,7 +241,7 @@ final class Driver {
     private Object runOnce(Json command, Instant due) throws Exception {
         Election.Work<Exception> work = run -> {
             if (command.has("next_due_ms")) {
-                call(run, "setNextDue", Instant.ofEpochMilli(command.number("next_due_ms")));
+                run.setNextDue(Instant.ofEpochMilli(command.number("next_due_ms")));
             }
             if (isSet(command, "cancel")) {
                 throw new CancellationException();
@@ -218,7 +250,7 @@ final class Driver {
             }
         };
         try {
-            return call(options(client, command), "runOnce", due, work);
+            return options(client, command).runOnce(due, work);
         } catch (WorkFailed | CancellationException failed) {
             return true;
         }
@@ -226,9 +258,8 @@ final class Driver {
 
     private Map<String, Object> keep(Json command, Lease lease) throws Exception {
         leases.put(command.text(command.has("as") ? "as" : "name"), lease);
-        boolean hasNumbers = method(lease, "number", 0) != null;
-        OptionalInt number = hasNumbers ? (OptionalInt) call(lease, "number") : OptionalInt.empty();
-        return with("token", lease.token(), "number", number.stream().boxed().findAny());
+        terms.remove(command.text(command.has("as") ? "as" : "name"));
+        return with("token", lease.token(), "number", lease.number().stream().boxed().findAny());
     }
 
     private List<Object> acquireAll(Json command) throws Exception {
@@ -236,29 +267,29 @@ final class Driver {
         for (Json each : command.list("leases")) {
             requests.add(options(client, each));
         }
-        var all = (List<?>) granted((Optional<?>) call(client, "tryAcquireAll", requests, patience(command)));
+        List<Lease> all = granted(Client.tryAcquireAll(requests, patience(command)));
         var tokens = new ArrayList<Object>();
         for (Json each : command.list("leases")) {
-            tokens.add(keep(each, (Lease) all.get(tokens.size())).get("token"));
+            tokens.add(keep(each, all.get(tokens.size())).get("token"));
         }
         return tokens;
     }
 
     private void requestYield(Json command) throws Exception {
-        Object options = Class.forName("dev.tenure.YieldOptions").getConstructor().newInstance();
+        var options = new YieldOptions();
         if (command.has("drain_ms")) {
-            call(options, "drain", millis(command, "drain_ms"));
+            options.drain(millis(command, "drain_ms"));
         }
-        call(options, "successor", command.text("successor"));
-        call(client, "requestYield", command.text("name"), options);
+        options.successor(command.text("successor"));
+        client.requestYield(command.text("name"), options);
     }
 
     private List<Object> subleases(String name) throws Exception {
         var holders = new ArrayList<Object>();
-        for (LeaseInfo lease : client.list((Selection) call(Selection.all(), "subleasesOf", name)).leases()) {
+        for (LeaseInfo lease : client.list(Selection.subleasesOf(name)).leases()) {
             if (lease.state().equals("HELD")) {
-                int number = ((OptionalInt) call(lease, "number")).orElseThrow();
-                holders.add(Map.of("number", number, "holder", lease.holder(), "weight", call(lease, "weight")));
+                int number = lease.number().orElseThrow();
+                holders.add(Map.of("number", number, "holder", lease.holder(), "weight", lease.weight()));
             }
         }
         return holders;
@@ -284,9 +315,11 @@ final class Driver {
         if (command.has("token")) {
             builder.bearerToken(command.text("token"));
         }
-        switchOn(builder, command, "discovery");
+        if (isSet(command, "discovery")) {
+            builder.discovery(true);
+        }
         if (command.text("standby_connection").equals("false")) {
-            call(builder, "standbyConnection", false);
+            builder.standbyConnection(false);
         }
         return builder.build();
     }
@@ -299,21 +332,19 @@ final class Driver {
         if (command.has("duration_ms")) {
             builder.duration(millis(command, "duration_ms"));
         }
-        switchOn(builder, command, "reclaim");
-        switchOn(builder, command, "shared");
-        if (isSet(command, "at_most_once")) {
-            call(builder, "atMostOnce", true);
+        builder.reclaim(isSet(command, "reclaim")).shared(isSet(command, "shared"));
+        builder.atMostOnce(isSet(command, "at_most_once")).priority(command.number("priority"));
+        if (command.has("limit")) {
+            builder.limit(command.number("limit"));
         }
-        for (String option : List.of("limit", "weight", "priority")) {
-            if (command.has(option)) {
-                call(builder, option, command.number(option));
-            }
+        if (command.has("weight")) {
+            builder.weight(command.number("weight"));
         }
         if (command.has("preempt_after_ms")) {
-            call(builder, "preemptAfter", millis(command, "preempt_after_ms"));
+            builder.preemptAfter(millis(command, "preempt_after_ms"));
         }
         if (command.has("drain_ms")) {
-            call(builder, "drain", millis(command, "drain_ms"));
+            builder.drain(millis(command, "drain_ms"));
         }
         return builder;
     }
@@ -340,32 +371,12 @@ final class Driver {
         return command.text(flag).equals("true");
     }
 
-    private static void switchOn(Object builder, Json command, String option) throws Exception {
-        if (isSet(command, option)) {
-            call(builder, option, true);
-        }
-    }
-
-    /** Calls a method by its name, so that the driver also builds against a release that lacks it. */
-    private static Object call(Object target, String name, Object... arguments) throws Exception {
-        Method method = method(target, name, arguments.length);
-        if (method == null) {
-            throw new NoSuchMethodException("this SDK lacks an option or a call of the command");
-        }
+    private static <T> T outcome(Future<T> future) throws Exception {
         try {
-            return method.invoke(target, arguments);
-        } catch (InvocationTargetException wrapped) {
+            return future.get();
+        } catch (ExecutionException wrapped) {
             throw wrapped.getCause() instanceof Exception cause ? cause : wrapped;
         }
-    }
-
-    private static Method method(Object target, String name, int parameters) {
-        for (Method method : target.getClass().getMethods()) {
-            if (method.getName().equals(name) && method.getParameterCount() == parameters) {
-                return method;
-            }
-        }
-        return null;
     }
 
     private static <T> T granted(Optional<T> answer) {

@@ -2,38 +2,21 @@ package dev.tenure;
 
 import static dev.tenure.FaultyWork.micros;
 
-import java.lang.reflect.InvocationTargetException;
-import java.lang.reflect.Method;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
-import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
-import java.util.function.BiConsumer;
 import java.util.function.BooleanSupplier;
-import java.util.stream.Stream;
 
 /** The application of the election matrix. sdk-tests/README.md describes its arguments and its log. */
 final class ElectionApp {
-    /** Campaigns until the signal, which is SIGTERM. */
-    interface Candidate {
-        void run(LeaseBuilder builder, String fault, Duration duration, CompletableFuture<Void> signal)
-                throws Exception;
-
-        /** Sends the heartbeats of a node until the signal. */
-        default void beat(Client client, String node, Duration duration, CompletableFuture<Void> signal)
-                throws Exception {
-            throw new UnsupportedOperationException("the older calls have no heartbeats");
-        }
-    }
-
     private ElectionApp() {}
 
     public static void main(String[] args) throws Exception {
-        String calls = args.length == 6 ? args[5] : "";
-        if (args.length < 5 || args.length > 6 || !calls.matches("|older|released")) {
-            throw new IllegalArgumentException(
-                    "usage: election-app URLS NAME HOLDER DURATION_MS FAULT [older|released]");
+        if (args.length != 5) {
+            throw new IllegalArgumentException("usage: election-app URLS NAME HOLDER DURATION_MS FAULT");
         }
         String fault = args[4];
         Duration duration = Duration.ofMillis(Long.parseLong(args[3]));
@@ -45,7 +28,7 @@ final class ElectionApp {
             signal.complete(null);
             if (fault.equals("close")) {
                 client.close();
-            } else if (fault.equals("observe") || fault.equals("lock") || !calls.isEmpty()) {
+            } else if (fault.equals("observe") || fault.equals("lock")) {
                 main.interrupt();
             }
             int code = exitCode.completeOnTimeout(1, 10, TimeUnit.MINUTES).join();
@@ -57,16 +40,16 @@ final class ElectionApp {
         try {
             try (client) {
                 if (fault.equals("observe")) {
-                    observe(client.lease(args[1]).election(), calls.equals("released"));
+                    observe(client.lease(args[1]).election());
                 } else if (fault.equals("heartbeat")) {
-                    candidate(calls).beat(client, args[1], duration, signal);
+                    beat(client, args[1], duration, signal);
                 } else if (fault.equals("lock")) {
                     lock(client.lease(args[1]).holder(args[2]).duration(duration), duration);
                 } else {
-                    candidate(calls).run(client.lease(args[1]).holder(args[2]), fault, duration, signal);
+                    lead(client.lease(args[1]).holder(args[2]), fault, duration, signal);
                 }
             } catch (InterruptedException shutdown) {
-                // The older calls end in this way.
+                // An observer and a lock end in this way.
             }
             exitCode.complete(signal.isDone() ? 0 : 1);
         } finally {
@@ -74,45 +57,21 @@ final class ElectionApp {
         }
     }
 
-    private static Candidate candidate(String calls) throws ReflectiveOperationException {
-        if (calls.isEmpty()) {
-            return (Candidate) Class.forName("dev.tenure.RunUntilApp").getDeclaredConstructor().newInstance();
-        }
-        return (builder, fault, duration, signal) -> {
-            try {
-                campaign(builder.duration(duration), new FaultyWork(fault, duration, duration.dividedBy(2)),
-                        calls.equals("older"));
-            } catch (TenureException failure) {
-                if (!fault.equals("close") || !signal.isDone() || failure.kind() != TenureException.Kind.MISUSE) {
-                    throw failure;
-                }
-            }
-        };
-    }
-
-    /** Finds a method that the SDK of an earlier release lacks. */
-    private static Optional<Method> method(Class<?> type, String name) {
-        return Stream.of(type.getMethods()).filter(method -> method.getName().equals(name)).findAny();
-    }
-
-    /** Starts to print each change of {@code guarded} in the status, if there is a guard and the SDK knows of it. */
-    static void reportGuard(Election election) {
+    /** Starts to print each change of {@code guarded} in the status, if there is a guard. */
+    private static void reportGuard(Election election) {
         if (System.getenv().getOrDefault("TENURE_GUARD", "").isEmpty()) {
             return;
         }
-        Optional<Method> status = method(Election.class, "status");
-        status.flatMap(found -> method(found.getReturnType(), "guarded")).ifPresent(guarded -> {
-            var reporter = new Thread(new FutureTask<Void>(() -> {
-                for (boolean shown = false; ; Thread.sleep(10)) {
-                    if (guarded.invoke(status.get().invoke(election)).equals(!shown)) {
-                        shown = !shown;
-                        System.out.println(shown ? "guarded" : "unguarded");
-                    }
+        var reporter = new Thread(new FutureTask<Void>(() -> {
+            for (boolean shown = false; ; Thread.sleep(10)) {
+                if (election.status().guarded() != shown) {
+                    shown = !shown;
+                    System.out.println(shown ? "guarded" : "unguarded");
                 }
-            }));
-            reporter.setDaemon(true);
-            reporter.start();
-        });
+            }
+        }));
+        reporter.setDaemon(true);
+        reporter.start();
     }
 
     /** Works under a plain lock until an interrupt, and acquires it again after each loss. */
@@ -127,46 +86,59 @@ final class ElectionApp {
         }
     }
 
-    private static void observe(Election election, boolean isReleased) throws Exception {
-        BiConsumer<Optional<Election.Leader>, Boolean> show = (leader, isCurrent) -> System.out.println(isCurrent
-                ? "sees " + micros() + " " + leader.map(Election.Leader::token).orElse(0L) : "unknown " + micros());
-        Optional<Method> observeStates = method(Election.class, "observeStates");
+    private static void observe(Election election) throws InterruptedException {
         System.out.println("observing");
+        election.observeStates((leader, isCurrent) -> System.out.println(isCurrent
+                ? "sees " + micros() + " " + leader.map(Election.Leader::token).orElse(0L) : "unknown " + micros()));
+    }
+
+    private static void lead(LeaseBuilder builder, String fault, Duration duration, CompletableFuture<Void> signal)
+            throws InterruptedException {
+        Election election = (duration.toMillis() == 15_000 ? builder : builder.duration(duration)).election();
+        if (fault.equals("sick")) {
+            Path file = Path.of(System.getenv("ELECTION_SICK_FILE"));
+            election.healthCheck(() -> !Files.exists(file));
+        }
+        var work = new FaultyWork(fault, duration, duration.dividedBy(4));
+        System.out.println("campaigning");
+        reportGuard(election);
         try {
-            if (isReleased || observeStates.isEmpty()) {
-                election.observe(leader -> show.accept(leader, true));
-            } else {
-                observeStates.get().invoke(election, show);
+            election.runUntil(fault.equals("close") ? new CompletableFuture<>() : signal, term -> work.run(
+                    term.token(), () -> leads(election, term, fault, signal), term::isCancelled));
+        } catch (StillRunningException stuck) {
+            if (!fault.equals("stuck")) {
+                throw stuck;
             }
-        } catch (InvocationTargetException ended) {
-            throw ended.getCause() instanceof Exception cause ? cause : ended;
+            System.out.println("still running");
+            while (isHealthy(election)) {
+                Thread.sleep(10);
+            }
+            System.out.println("unhealthy");
+            Thread.sleep(Long.MAX_VALUE);
         }
     }
 
-    private static void campaign(LeaseBuilder builder, FaultyWork faulty, boolean isSafe) throws Exception {
-        Optional<Method> releaseOnError = method(LeaseBuilder.class, "releaseOnError");
-        if (isSafe && releaseOnError.isPresent()) {
-            releaseOnError.get().invoke(builder, false);
+    private static void beat(Client client, String node, Duration duration, CompletableFuture<Void> signal)
+            throws Exception {
+        Heartbeat heartbeat = client.heartbeat(node).duration(duration).start();
+        signal.join();
+        heartbeat.stop();
+    }
+
+    private static boolean leads(Election election, Term term, String fault, CompletableFuture<Void> signal) {
+        if (fault.equals("stuck") && !isHealthy(election) && !signal.isDone()) {
+            System.err.println("checkHealth has failed before the shutdown");
+            Runtime.getRuntime().halt(1);
         }
-        Method run = method(Election.class, isSafe ? "runOnNewThread" : "run")
-                .orElse(Election.class.getMethod("run", Election.Work.class));
-        Election.Work<RuntimeException> work = lease -> {
-            var lost = lease.lost();
-            // The lease is asked last, because its answer also updates the future.
-            faulty.run(lease.token(), () -> !lost.isDone() || lost.getNow(null) == null || !lease.remaining().isZero(),
-                    Thread.currentThread()::isInterrupted);
-        };
-        System.out.println("campaigning");
-        Election election = builder.election();
-        reportGuard(election);
-        while (true) {
-            try {
-                run.invoke(election, work);
-            } catch (InvocationTargetException ended) {
-                if (!(ended.getCause() instanceof LeaseLostException)) {
-                    throw ended.getCause() instanceof Exception cause ? cause : ended;
-                }
-            }
+        return !term.isCancelled() || term.isLeader() || election.isLeader();
+    }
+
+    private static boolean isHealthy(Election election) {
+        try {
+            election.checkHealth();
+            return true;
+        } catch (StillRunningException stuck) {
+            return false;
         }
     }
 }

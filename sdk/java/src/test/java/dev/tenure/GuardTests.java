@@ -18,6 +18,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
 import java.util.stream.IntStream;
 
 /** Checks the registration of requests with {@code tenure guard}. */
@@ -35,6 +36,12 @@ final class GuardTests {
             equal(Client.builder().ignoreEnvironment().build().guard, null);
             flood(Client.builder().build(), 5000);
         }
+    }
+
+    /** Returns once the candidate leads, which it does until the test ends. */
+    private static void lead(Election election) throws Exception {
+        Support.runUntil(election, new CompletableFuture<>(), Term::awaitCancellation);
+        eventually(election::isLeader);
     }
 
     private static Path newPath(String name) throws IOException {
@@ -105,7 +112,7 @@ final class GuardTests {
         Path path = newPath("sock");
         MockGuard guard = new MockGuard(path).serve(ACCEPTS);
         Client client = client(path);
-        lease(client, "election").election().campaign().release();
+        lease(client, "election").election().runUntil(new CompletableFuture<>(), term -> {});
         lease(client, "permit").limit(2).acquire().release();
         beating(client, true).stop();
         lease(client, "job").runOnce(Instant.now(), run -> {});
@@ -141,9 +148,8 @@ final class GuardTests {
         MockGuard guard = new MockGuard(path).serve(ACCEPTS);
         Client client = client(path);
         for (Duration duration : List.of(LONG, Support.SHORT)) {
-            Election election = client.lease("a" + duration.toSeconds()).duration(duration).releaseOnError(false)
-                    .election();
-            fails(IOException.class, () -> election.run(held -> {
+            Election election = client.lease("a" + duration.toSeconds()).duration(duration).election();
+            fails(IOException.class, () -> election.runUntil(new CompletableFuture<>(), term -> {
                 throw new IOException("the work has failed");
             }));
         }
@@ -156,7 +162,7 @@ final class GuardTests {
         MockGuard guard = new MockGuard(path).serve(ACCEPTS);
         Client client = client(path);
         Election election = lease(client, "election").guarded(false).election();
-        election.campaign();
+        lead(election);
         lease(client, "lock").guarded(false).acquire();
         lease(client, "job").guarded(false).once(Instant.now());
         lease(client, "group").guarded(false).shardGroup(1);
@@ -194,7 +200,7 @@ final class GuardTests {
         Client client = client(path);
         lease(client, "released").acquire().release();
         Election election = lease(client, "a").election();
-        election.campaign();
+        lead(election);
         var processes = new HashSet<String>();
         for (int round = 0; round < 2; round++) {
             MockGuard guard = new MockGuard(path).serve(ACCEPTS);
@@ -213,7 +219,7 @@ final class GuardTests {
         String refusal = "{\"guarded\":false,\"reason\":\"no\\nproof\"}\n";
         MockGuard guard = new MockGuard(path).serve(refusal + refusal);
         Election election = lease(client(path), "a").election();
-        election.campaign();
+        lead(election);
         eventually(() -> logged(path, "") > 0);
         equal(election.status().guarded(), false);
         guard.say(ACCEPTS + "?\n\n[]\n{\"guarded\":0}\n" + " ".repeat(9000) + refusal + ACCEPTS);
@@ -251,11 +257,11 @@ final class GuardTests {
         Election election = lease(client, "over").election();
         Guard.Registration first = flood(client, Guard.MAX_OPEN + 2).get(0);
         eventually(() -> new HashSet<>(guard.values("add")).size() == 10_000 && election.status().guarded());
-        election.campaign().release();
+        election.runUntil(new CompletableFuture<>(), term -> {});
         equal(election.status().guarded(), false);
         eventually(() -> logged(path, "limit") == 1);
         first.drop();
-        election.campaign();
+        lead(election);
         eventually(() -> election.status().guarded() && guard.values("name").contains("over"));
     }
 

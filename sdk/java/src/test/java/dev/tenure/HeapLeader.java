@@ -1,10 +1,11 @@
 package dev.tenure;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.LockSupport;
 
-/** A leader whose heap stays full for longer than its lease. The argument names the call: "run" or "until". */
+/** A holder whose heap stays full for longer than its lease. The argument names the call: "once" or "until". */
 final class HeapLeader {
     private static final Duration DURATION = Duration.ofSeconds(3);
     private static volatile boolean isWorking;
@@ -13,16 +14,16 @@ final class HeapLeader {
 
     public static void main(String[] args) throws Exception {
         Client client = Client.builder().build();
-        Election election = client.lease("heap-" + args[0]).duration(DURATION).election();
+        LeaseBuilder request = client.lease("heap-" + args[0]).duration(DURATION);
         var notified = new CompletableFuture<Void>();
         Runner.spawn(() -> {
-            if (args[0].equals("run")) {
-                election.run(lease -> {
+            if (args[0].equals("once")) {
+                request.runOnce(Instant.ofEpochSecond(1), lease -> {
                     lease.lost().thenRun(() -> notified.complete(null));
                     work();
                 });
             } else {
-                election.onStopped(() -> notified.complete(null)).runUntil(notified, term -> work());
+                request.election().onStopped(() -> notified.complete(null)).runUntil(notified, term -> work());
             }
             return null;
         });

@@ -2,6 +2,7 @@ package dev.tenure;
 
 import static dev.tenure.Runner.equal;
 
+import java.time.Instant;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
@@ -10,20 +11,22 @@ import java.util.concurrent.TimeUnit;
 final class HeapTests {
     private HeapTests() {}
 
-    public static void runSurvivesAFullHeap() throws Exception {
-        equal(output("run"), List.of("stopped", "renewed"));
+    public static void runOnceSurvivesAFullHeap() throws Exception {
+        equal(output("once"), List.of("stopped", "renewed"));
     }
 
     public static void runUntilSurvivesAFullHeap() throws Exception {
         equal(output("until"), List.of("stopped", "renewed"));
     }
 
-    public static void runIsInterruptedWhileOtherThreadsWaitForMemory() throws Exception {
+    public static void runOnceIsInterruptedWhileOtherThreadsWaitForMemory() throws Exception {
         Client client = Support.client();
         var wasInterrupted = new CompletableFuture<Boolean>();
-        Election election = client.lease("heap-stalled-run").duration(Support.SHORT).election();
-        Runner.fails(LeaseLostException.class,
-                () -> election.run(lease -> wasInterrupted.complete(isInterruptedDuringStall(client, lease))));
+        LeaseBuilder job = client.lease("heap-stalled-run").duration(Support.SHORT);
+        Runner.fails(LeaseLostException.class, () -> job.runOnce(Instant.ofEpochSecond(1), lease -> {
+            wasInterrupted.complete(isInterruptedDuringStall(client, lease));
+            lease.check();
+        }));
         equal(wasInterrupted.get(), true);
     }
 

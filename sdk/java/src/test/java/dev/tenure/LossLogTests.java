@@ -13,6 +13,7 @@ import static dev.tenure.Support.state;
 
 import dev.tenure.testing.TestServer;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.IdentityHashMap;
@@ -77,7 +78,8 @@ final class LossLogTests {
         Client client = client();
         Lease kept = client.lease("beside-logger").duration(SHORT).acquire();
         for (int round = 1; round <= 2; round++) {
-            fails(LeaseLostException.class, () -> client.lease(BREAKS_LOGGER).duration(MEDIUM).election().run(lease -> {
+            LeaseBuilder job = client.lease(BREAKS_LOGGER).duration(MEDIUM);
+            fails(LeaseLostException.class, () -> job.runOnce(Instant.ofEpochSecond(1), lease -> {
                 client.revoke(BREAKS_LOGGER, lease.token());
                 Thread.sleep(Long.MAX_VALUE);
             }));

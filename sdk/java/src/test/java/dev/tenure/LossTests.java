@@ -59,10 +59,10 @@ final class LossTests {
     public static void aRunThatThrowsCanLeaveItsLeaseToExpire() throws Exception {
         Client client = connect(URLS);
         var job = client.lease("expiring").duration(LONG).releaseOnError(false);
-        job.election().runOnNewThread(Lease::check);
+        job.runOnce(Instant.ofEpochSecond(1), Lease::check);
         equal(client.get("expiring").orElseThrow().state(), "FREE");
         var given = new CompletableFuture<Lease>();
-        fails(IllegalStateException.class, () -> job.runOnce(Instant.ofEpochSecond(1), run -> {
+        fails(IllegalStateException.class, () -> job.runOnce(Instant.ofEpochSecond(2), run -> {
             given.complete(run);
             throw new IllegalStateException();
         }));
@@ -93,7 +93,7 @@ final class LossTests {
         }
     }
 
-    public static void aLeaderWithoutThreadsRenewsAndIsToldOfItsLoss() throws Exception {
+    public static void aJobWithoutThreadsRenewsAndIsToldOfItsLoss() throws Exception {
         equal(starved("threads"), List.of("kept", "REVOKED"));
     }
 

@@ -150,18 +150,19 @@ final class ReplicaTests {
         Client client = connect(URLS);
         Election election = client.lease("vote").holder("me").duration(Duration.ofSeconds(5)).election();
         var observed = new LinkedBlockingQueue<Optional<Election.Leader>>();
-        spawn(() -> fails(TenureException.class, () -> election.observe(observed::add)));
+        Support.background(() -> election.observeStates((leader, isCurrent) -> observed.add(leader)));
         equal(observed.take(), Optional.empty());
-        var lost = fails(LeaseLostException.class, () -> election.run(lease -> {
+        var lost = new CompletableFuture<LeaseLostException>();
+        election.runUntil(lost, term -> {
             equal(observed.take().orElseThrow().holder(), "me");
-            lease.publish(DATA);
-            equal(observed.take().orElseThrow(), new Election.Leader("me", lease.token(), DATA));
-            equal(client.revoke("vote", lease.token()), true);
-            Thread.sleep(Long.MAX_VALUE);
-        }));
-        equal(lost.reason(), "REVOKED");
+            term.publish(DATA);
+            equal(observed.take().orElseThrow(), new Election.Leader("me", term.token(), DATA));
+            equal(client.revoke("vote", term.token()), true);
+            term.awaitCancellation();
+            lost.complete(fails(LeaseLostException.class, term::check));
+        });
+        equal(lost.getNow(null).reason(), "REVOKED");
         equal(observed.take(), Optional.empty());
-        election.run(Lease::check);
         equal(info(client, "vote").state(), "FREE");
         equal(info(client, "vote").labels(), Map.of("tenure.dev/kind", "election"));
     }

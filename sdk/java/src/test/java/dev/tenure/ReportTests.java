@@ -11,6 +11,7 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -36,7 +37,7 @@ final class ReportTests {
     /** A release, and the number of grants before it. */
     private record Release(String body, String header, int grants) {}
 
-    /** Grants every request but those of the holder "denied". Like an old replica, it ignores the report. */
+    /** Grants every request but those of the holder "denied". */
     private static final class Replica {
         final Client client;
         final BlockingQueue<Release> releases = new LinkedBlockingQueue<>();
@@ -73,7 +74,7 @@ final class ReportTests {
             } else if (path.endsWith("/renew")) {
                 fields = "\"results\":[" + renewal + "]";
                 isError = renewal.equals(NO_LEADER);
-            } else if (body.contains("token")) {
+            } else if (path.endsWith("/release") && body.contains("token")) {
                 String header = exchange.getRequestHeaders().getFirst("Tenure-Report");
                 releases.add(new Release(body, Objects.requireNonNullElse(header, "none"), grants));
                 isError = failsNextRelease.getAndSet(false);
@@ -149,7 +150,7 @@ final class ReportTests {
         equal(Report.encode("FAILED", "a" + "é".repeat(200)), "cause=FAILED&message=a" + "%C3%A9".repeat(127));
     }
 
-    public static void reportsLeaveAnOldReplicaWithOneReleaseAndTheSameBody() throws Exception {
+    public static void reportsTravelInAHeaderOfTheRelease() throws Exception {
         var replica = new Replica();
         replica.lease().acquire().release();
         replica.client.close();
@@ -180,23 +181,23 @@ final class ReportTests {
         }
     }
 
-    public static void reportsTellHowTheWorkOfRunEnded() throws Exception {
+    public static void reportsTellHowTheWorkOfRunOnceEnded() throws Exception {
         var replica = new Replica();
-        Election election = replica.lease().election();
-        election.run(lease -> {});
+        Instant due = Instant.ofEpochSecond(1);
+        replica.lease().runOnce(due, lease -> {});
         equal(replica.header(), "cause=FINISHED");
-        fails(IOException.class, () -> election.run(lease -> {
+        fails(IOException.class, () -> replica.lease().runOnce(due, lease -> {
             throw new IOException("secret");
         }));
         equal(replica.header(), "cause=FAILED&message=java.io.IOException");
-        election.run(lease -> lease.setResult(HoldResult.failure(1, "secret")));
+        replica.lease().runOnce(due, lease -> lease.setResult(HoldResult.failure(1, "secret")));
         equal(replica.header(), "cause=FAILED&message=error");
-        fails(InterruptedException.class, () -> election.run(lease -> {
+        fails(InterruptedException.class, () -> replica.lease().runOnce(due, lease -> {
             throw new InterruptedException();
         }));
         equal(replica.header(), "cause=SHUTDOWN");
         var asking = new Replica();
-        fails(LeaseLostException.class, () -> asking.lease().election().run(lease -> {
+        fails(LeaseLostException.class, () -> asking.lease().runOnce(due, lease -> {
             asking.renew(YIELD);
             Thread.sleep(Long.MAX_VALUE);
         }));

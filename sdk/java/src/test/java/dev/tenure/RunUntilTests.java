@@ -255,25 +255,46 @@ final class RunUntilTests {
         }
     }
 
-    public static void theOlderCallsReportTheirStatus() throws Exception {
+    public static void aLeaderThatYieldsKeepsTheLeaseAndSeesItsLoss() throws Exception {
         Client client = client();
-        Election election = client.lease("older-status").duration(SHORT).election();
-        election.run(lease -> equal(election.status().token().getAsLong(), lease.token()));
-        equal(election.isLeader(), false);
-        try (Lease lease = election.campaign()) {
-            equal(election.isLeader(), true);
-            client.revoke("older-status", lease.token());
-            lease.lost().get();
-            equal(election.status().state(), State.STOPPING);
-            Thread.sleep(SHORT.toMillis());
-            fails(StillRunningException.class, election::checkHealth);
-        }
-        election.checkHealth();
-        equal(List.of(election.status().state(), election.status().terms()), List.of(State.IDLE, 2L));
+        var shutdown = new CompletableFuture<Void>();
+        client.lease("until-drain").holder("me").duration(LONG).election().runUntil(shutdown, term -> {
+            equal(List.of(term.holder(), term.yieldIn().isPresent()), List.of("me", false));
+            client.requestYield("until-drain", new YieldOptions().drain(Duration.ofHours(1)));
+            term.awaitCancellation();
+            term.publish(new byte[0]);
+            term.check();
+            var lost = term.lost();
+            equal(List.of(term.yieldIn().orElseThrow().toMinutes() > 1, term.remaining().isZero(), lost.isDone()),
+                    List.of(true, false, false));
+            equal(client.revoke("until-drain", term.token()), true);
+            fails(LeaseLostException.class, () -> term.publish(new byte[0]));
+            equal(List.of(lost.join().reason(), term.remaining()), List.of("REVOKED", Duration.ZERO));
+            shutdown.complete(null);
+        });
+    }
+
+    public static void aLeaderSetsItsResultAndItsSuccessor() throws Exception {
+        Client client = client();
+        HoldResult result = HoldResult.failure(7, "disk full");
+        client.lease("until-heir").duration(LONG).election().runUntil(new CompletableFuture<>(), term -> {
+            List<String> holders = List.of("first", "chosen");
+            for (String holder : holders) {
+                Election standby = client.lease("until-heir").holder(holder).duration(LONG).election();
+                runUntil(standby, new CompletableFuture<>(), Term::awaitCancellation);
+                eventually(() -> client.get("until-heir").orElseThrow().waiters() > holders.indexOf(holder));
+            }
+            rejects("successor", () -> term.setSuccessor(null));
+            term.setSuccessor("chosen");
+            term.setResult(result);
+        });
+        LeaseInfo info = client.get("until-heir").orElseThrow();
+        equal(List.of(info.holder(), info.results().orElseThrow().last()), List.of("chosen", result));
     }
 
     public static void wrongElectionSettingsAreRejectedByName() throws Exception {
         Election election = client().lease("until-wrong").election();
+        rejects("an election always", client().lease("until-wrong").releaseOnError(true)::election);
         rejects("shutdown", () -> election.runUntil(null, term -> {}));
         rejects("work", () -> election.elector(null));
         rejects("healthCheckFailures", () -> election.healthCheckFailures(0));

@@ -2,6 +2,10 @@ package dev.tenure;
 
 import static dev.tenure.Runner.equal;
 import static dev.tenure.Runner.fails;
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static java.nio.charset.StandardCharsets.UTF_16;
+import static java.nio.charset.StandardCharsets.UTF_16LE;
+import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -9,6 +13,7 @@ import java.security.cert.Certificate;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.List;
+import java.util.function.BiConsumer;
 
 /** Checks the files, the URLs and the durations that people give to a client. */
 final class SettingsTests {
@@ -18,11 +23,46 @@ final class SettingsTests {
         Certificate authority = Pem.certificates(file, Files.readAllBytes(file)).get(0);
         for (String variant : List.of(one.strip(), "\ufeff" + one, one.indent(4), one.replace('\n', '\r'),
                 one.replace('\n', ' '), "Köln\n" + one.replace("\n", " \r\n\r\n"))) {
-            for (String charset : List.of("UTF-8", "UTF-16", "UTF-16LE", "UTF-32", "UTF-32LE")) {
-                equal(Pem.certificates(file, variant.repeat(2).getBytes(charset)), List.of(authority, authority));
-            }
+            equal(Pem.certificates(file, variant.repeat(2).getBytes(UTF_8)), List.of(authority, authority));
         }
         equal(Pem.certificates(file, authority.getEncoded()), List.of(authority));
+    }
+
+    public static void aFileThatIsNotUtf8IsRejected() throws Exception {
+        String text = secret("user-alice.pem") + secret("user-alice.key");
+        byte[] joined = (text + new String(text.getBytes(UTF_16LE), UTF_8)).getBytes(UTF_8);
+        for (byte[] content : List.of(
+                text.getBytes(UTF_16LE), text.getBytes(UTF_16), joined, ("Köln\n" + text).getBytes(ISO_8859_1))) {
+            rejectsFile(content, ClientBuilder::caFile);
+            rejectsFile(content, (builder, file) -> builder.certificate(file, null));
+            rejectsFile(content, ClientBuilder::tokenFile);
+        }
+    }
+
+    public static void aDamagedBundleIsRejected() throws Exception {
+        String one = secret("user-alice.pem");
+        List<String> lines = one.lines().toList();
+        for (String damaged : List.of(one.substring(0, 200), one.substring(1), one.substring(100),
+                one.substring(0, 100) + "!" + one.substring(101), one.replace(lines.get(2), ""),
+                lines.get(0) + "\n" + lines.get(lines.size() - 1), one.replace("-----", "\u2014"))) {
+            for (String bundle : List.of(one + damaged, damaged + one)) {
+                byte[] content = (bundle + secret("user-alice.key")).getBytes(UTF_8);
+                rejectsFile(content, ClientBuilder::caFile);
+                rejectsFile(content, (builder, file) -> builder.certificate(file, null));
+            }
+        }
+    }
+
+    private static String secret(String name) throws Exception {
+        return Files.readString(Path.of(System.getenv("TEST_SECRETS"), name));
+    }
+
+    private static void rejectsFile(byte[] content, BiConsumer<ClientBuilder, Path> option) throws Exception {
+        Path file = Files.write(Files.createTempFile("saved", ""), content);
+        Runner.CLEANUPS.push(() -> Files.delete(file));
+        ClientBuilder builder = Client.builder().urls("https://127.0.0.1:1");
+        option.accept(builder, file);
+        equal(fails(TenureException.class, builder::build).getMessage().contains(file.toString()), true);
     }
 
     public static void urlsAreReadAsPeopleTypeThem() {

@@ -3,19 +3,15 @@ package dev.tenure;
 import static dev.tenure.ReplicaTests.LONG;
 import static dev.tenure.ReplicaTests.URLS;
 import static dev.tenure.ReplicaTests.connect;
-import static dev.tenure.ReplicaTests.enqueue;
 import static dev.tenure.ReplicaTests.info;
 import static dev.tenure.Runner.equal;
 import static dev.tenure.Runner.fails;
 
 import dev.tenure.TenureException.Kind;
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalInt;
-import java.util.concurrent.Future;
 
 /** Checks those parts of subleases and yields that the suite of behaviour cannot reach. */
 final class SharingTests {
@@ -32,24 +28,6 @@ final class SharingTests {
             equal(round < 100, true);
             Thread.sleep(100);
         }
-    }
-
-    public static void anElectedLeaderThatYieldsHoldsTheLeaseUntilItsWorkHasStopped() throws Exception {
-        Client client = connect(URLS);
-        Election election = client.lease("step-down").duration(Duration.ofSeconds(6)).election();
-        var next = new ArrayList<Future<Lease>>();
-        var lost = fails(LeaseLostException.class, () -> election.run(lease -> {
-            next.add(enqueue(client, "step-down"));
-            fails(InterruptedException.class, () -> {
-                equal(client.requestYield("step-down", new YieldOptions().drain(Duration.ofHours(1))), true);
-                Thread.sleep(Long.MAX_VALUE);
-            });
-            lease.publish(new byte[0]);
-            LeaseInfo seen = info(client, "step-down");
-            equal(List.of(seen.token(), seen.yieldIn().orElseThrow().toMinutes() > 1), List.of(lease.token(), true));
-        }));
-        equal(lost.reason(), "YIELDED");
-        equal(info(client, "step-down").token(), next.get(0).get().token());
     }
 
     public static void aWatchShowsSubleases() throws Exception {
@@ -75,15 +53,5 @@ final class SharingTests {
         equal(refusal.kind(), Kind.MISUSE);
         equal(refusal.getMessage().contains("without a successor"), true);
         equal(info(client, "no-heir").state(), "FREE");
-    }
-
-    public static void aGrantMustRepeatShareAndPriority() throws Exception {
-        var standing = new Standing(3L, null, false, 5, null, null);
-        var share = Map.of("limit", 3, "weight", 1);
-        standing.checkGrant(LeaseInfo.of(new Json(Map.of("number", 0, "share", share, "priority", "5"))));
-        for (Object lease : List.of(Map.of("priority", "5"), Map.of("number", 0, "share", share))) {
-            var refusal = fails(TenureException.class, () -> standing.checkGrant(LeaseInfo.of(new Json(lease))));
-            equal(refusal.getMessage().contains("too old"), true);
-        }
     }
 }

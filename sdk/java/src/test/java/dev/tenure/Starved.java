@@ -5,6 +5,7 @@ import static dev.tenure.Runner.equal;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
 
@@ -20,15 +21,15 @@ final class Starved {
                 .caFile(secrets.resolve("ca.pem")).tokenFile(secrets.resolve("token")).build();
         LeaseBuilder request = client.lease("without-" + args[0]).duration(DURATION);
         if (args[0].equals("threads")) {
-            leadWithoutThreads(client, request);
+            workWithoutThreads(client, request);
         } else {
             holdWithoutDescriptors(request);
         }
     }
 
-    private static void leadWithoutThreads(Client client, LeaseBuilder request) throws Exception {
+    private static void workWithoutThreads(Client client, LeaseBuilder request) throws Exception {
         var told = new CompletableFuture<String>();
-        Runner.fails(LeaseLostException.class, () -> request.election().run(lease -> {
+        Runner.fails(LeaseLostException.class, () -> request.runOnce(Instant.ofEpochSecond(1), lease -> {
             lease.lost().thenAccept(loss -> told.complete(loss.reason()));
             // A limit of processes would not bind root.
             long pages = Long.parseLong(Files.readString(Path.of("/proc/self/statm")).split(" ")[0]);

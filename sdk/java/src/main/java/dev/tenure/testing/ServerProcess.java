@@ -19,7 +19,7 @@ import java.util.regex.Pattern;
 final class ServerProcess {
     private static final String ARGUMENTS =
             "dev --base-port 0 --temporary --replicas 1 --json --exit-with-parent --log-level warn";
-    private static final String HOW_TO_INSTALL = "install tenured 0.1.5 or later with `cargo install --locked --path "
+    private static final String HOW_TO_INSTALL = "install tenured with `cargo install --locked --path "
             + "server` in a checkout of Tenure, or set TENURED to the path of that program";
     /**
      * Sends each signal that it reads, and prints the result. Its input ends when the JVM does, however that ends. It
