@@ -28,8 +28,8 @@ def candidate_releases_its_lost_hold_and_leads_again(stage: Stage, work: str) ->
         time.sleep(SHORT + AFTER_LOSS)
     if driver.has_answered():
         raise Failure(f"the loss has ended the candidate: {driver.answer()}")
-    # Rust's work fails by returning an error, so it has ended as a whole.
-    if work == "fails" and stage.sdk != "rust":
+    # In Rust and Go, work fails by returning an error, so it has ended as a whole.
+    if work == "fails" and stage.sdk not in ("rust", "go"):
         expect_queue(replica, name, "web-1")
         expect_equal(int(replica.lease(name)["token"]), token, "the token after the work has failed")
         replica.post(f"namespaces/default/leases/{name}/revoke", {"token": token})
