@@ -179,6 +179,10 @@ fn settle(field: &str, value: &mut Value, last: u64, asking: &RangeInclusive<i64
         Value::Object(object) => {
             // A waiter is detached 2 s after its replica was killed, and a new lease has a uid of its own.
             object.retain(|field, _| field != "header" && field != "detached");
+            if field == "ending" && !object.contains_key("nextHolder") {
+                // The lease is without a holder up to the moment of asking.
+                object.remove("withoutHolder");
+            }
             if field == "job" {
                 // Three minutes after the data was written, its runners stop counting, and the job is without one.
                 object.retain(|field, _| !matches!(field.as_str(), "runners" | "state" | "states"));
