@@ -9,9 +9,9 @@ pub struct Entry {
     /// numbered request ids are told from others, in entries of any format. Format 8 adds results, UpdateJob and
     /// follows_job, and changes rules in the same way. So do format 9, which adds to UpdateJob, and format 10.
     /// Format 11 adds Abandon. It also adds Report, Release.report and Command.client_address, which only the history reads.
-    /// This build writes the oldest format that has what the entry needs, but 1 only until all members read a
-    /// later one. Entries of format 1 are applied by the rules of the first release. From 6 on, the lease table remembers
-    /// the newest format that an entry had. A Bootstrap has the newest format of the build that wrote it.
+    /// This build writes format 11, unless the entry needs a later one. Entries of format 1 are applied by the rules of
+    /// the first release. From 6 on, the lease table remembers the newest format that an entry had. A Bootstrap has the
+    /// newest format of the build that wrote it.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// The term in which the proposing raft leader was elected. The entry has no effect if the log id names another term

@@ -187,7 +187,7 @@ impl Sockets {
     }
 
     /// Binds the socket for Kubernetes clients, unless its address is in use. A configuration that says nothing of it
-    /// must keep working, also for several replicas on one machine.
+    /// must work, also for several replicas on one machine.
     fn with_kube_if_free(mut self, addr: &str) -> Self {
         match self.network.listen(addr) {
             Ok(listener) => self.kube = Some(listener),

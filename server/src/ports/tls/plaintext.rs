@@ -21,7 +21,7 @@ const MAX_HEAD_BYTES: u16 = 16 << 10;
 const MAX_CALLS: u32 = 128;
 
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
-/// The header that the SDKs for the HTTP API send with every request. Since 0.1.1 they know the mistake by the alert.
+/// The header that the SDKs for the HTTP API send with every request. They know the mistake by the alert.
 const SDK_HEADER: &str = "\ntenure-timeout:";
 /// A TLS record with the fatal alert `decode_error`.
 const TLS_ALERT: &[u8] = &[0x15, 3, 3, 0, 2, 2, 50];

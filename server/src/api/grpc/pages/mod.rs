@@ -260,12 +260,7 @@ impl PageToken {
     /// Parses the token of a call and checks that it belongs to the query of that call.
     pub(crate) fn for_call(token: &str, query: &Query) -> Result<Self, Status> {
         let invalid = |problem: &str| status::invalid(vec![tonic_types::FieldViolation::new("page_token", problem)]);
-        let read = match Self::parse(token) {
-            Some(read) => read,
-            // Replicas of another version write longer or shorter tokens.
-            None if is_lower_hex(token) => return Err(expired()),
-            None => return Err(invalid("page_token must be a next_page_token, unchanged")),
-        };
+        let read = Self::parse(token).ok_or_else(|| invalid("page_token must be a next_page_token, unchanged"))?;
         if read != Self::new(read.node, read.id, read.place, query) {
             return Err(invalid(
                 "page_token belongs to a list with a different namespace or label_selector, or a different \

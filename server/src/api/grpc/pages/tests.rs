@@ -170,8 +170,8 @@ fn token_for_another_list_or_nonsense_is_invalid() {
         &token.to_string().to_uppercase(),
         &"é".repeat(32),
         &"z".repeat(64),
+        &"0".repeat(56),
     ] {
         assert_eq!(refused(nonsense, &query()), "INVALID_REQUEST", "{nonsense}");
     }
-    assert_eq!(refused(&"0".repeat(56), &query()), "PAGE_TOKEN_EXPIRED", "a token of an earlier version has expired");
 }

@@ -59,7 +59,7 @@ async fn replica_does_not_campaign_as_the_former_sole_voter_even_after_a_restart
     replica.stop().await;
 }
 
-/// A new replica of an earlier release does campaign, and then sends its log to the learners of that membership.
+/// A new replica that campaigned nevertheless would send its log to the learners of that membership.
 #[tokio::test]
 async fn contradicting_sender_that_is_not_a_voter_is_rejected_and_stops_nobody() {
     let mut cluster = Cluster::founded(1, NEVER).await;
