@@ -30,10 +30,8 @@ impl Leases {
         page_token: &str,
     ) -> Result<Self, StoreError> {
         let (query, changed_after) = split(query);
-        let token = PageToken::for_call(page_token, &query).map_err(|refused| match refused.code() {
-            tonic::Code::InvalidArgument => StoreError::InvalidPageToken(refused.message().to_owned()),
-            _ => expired(service),
-        })?;
+        let token = PageToken::for_call(page_token, &query)
+            .map_err(|refused| StoreError::InvalidPageToken(refused.message().to_owned()))?;
         let listing = grpc::Listing::resume(service, query, caller.0.source.clone(), &token);
         Ok(Self { listing, changed_after, _caller: caller.clone() })
     }
