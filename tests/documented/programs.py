@@ -42,7 +42,7 @@ def rustc() -> Command:
     folders = {Path(file).parent for artifact in artifacts for file in artifact["filenames"]}
     # A dependency of build scripts is compiled twice, and has more features for programs.
     libraries = {
-        artifact["target"]["name"]: Path(artifact["filenames"][0]).with_suffix(".rlib")
+        artifact["target"]["name"]: Path(artifact["filenames"][-1]).with_suffix(".rlib")
         for artifact in sorted(artifacts, key=lambda artifact: len(artifact["features"]))
         if artifact["target"]["name"] in CRATES
     }
