@@ -1,7 +1,6 @@
 //! Results as tables and documents.
 
 pub(crate) mod endings;
-pub(crate) mod first_release;
 pub(crate) mod groups;
 pub(crate) mod jobs;
 pub(crate) mod left_out;

@@ -15,7 +15,6 @@ use crate::{
     manifest,
     output::{
         endings::Ending,
-        first_release::{FlatLease, FlatLeases},
         groups::{self, Group},
         jobs::{Job, Period},
         left_out::LeftOut,
@@ -25,65 +24,16 @@ use crate::{
     },
 };
 
-/// A lease as it is printed alone: its manifest, and the same values side by side.
-#[derive(Debug, Serialize)]
-pub(crate) struct Lease {
-    #[serde(flatten)]
-    manifest: Manifest,
-    #[serde(flatten)]
-    deprecated: FlatLease,
-}
-
 /// A lease as a manifest that can be applied again. `metadata` and `spec` have the values that users set, and `status`
 /// has those that the cluster reports.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Manifest {
+pub(crate) struct Lease {
     api_version: &'static str,
     kind: &'static str,
     metadata: Metadata,
     spec: Spec,
-    status: WholeStatus,
-}
-
-#[derive(Debug, Serialize)]
-struct WholeStatus {
-    #[serde(flatten)]
-    copied: Status,
-    #[serde(flatten)]
-    standing: Standing,
-}
-
-/// The part of the status that has no deprecated copy beside the manifest: the `apply` of a release would refuse one.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Standing {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    number: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    share: Option<Share>,
-    #[serde(skip_serializing_if = "is_zero")]
-    subleases: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    sublease_total: Option<Total>,
-    #[serde(skip_serializing_if = "is_zero")]
-    priority: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    yield_in: Option<String>,
-    #[serde(skip_serializing_if = "is_zero")]
-    shards: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    group: Option<Group>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    due_time: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    done_until: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    runs: Option<Runs>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    job: Option<Job>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    results: Option<Results>,
+    status: Status,
 }
 
 /// The share of a holder or a waiter. That of a reader has no limit.
@@ -97,26 +47,6 @@ struct Share {
 impl From<v1::Share> for Share {
     fn from(v1::Share { limit, weight }: v1::Share) -> Self {
         Self { limit, weight: weight.max(1) }
-    }
-}
-
-impl From<&v1::Lease> for Standing {
-    fn from(lease: &v1::Lease) -> Self {
-        Self {
-            number: lease.number,
-            share: lease.share.map(Share::from),
-            subleases: lease.subleases,
-            sublease_total: None,
-            priority: lease.priority,
-            yield_in: duration(lease.yield_in.as_ref()).map(json_duration),
-            shards: lease.shards,
-            group: groups::state(lease).map(Group::from),
-            due_time: time(lease.due_time.as_ref()),
-            done_until: time(lease.done_until.as_ref()),
-            runs: None,
-            job: lease.job.as_deref().map(Job::from),
-            results: lease.results.as_deref().map(Results::from),
-        }
     }
 }
 
@@ -139,7 +69,7 @@ struct Spec {
 /// take the lease.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Status {
+struct Status {
     state: &'static str,
     #[serde(skip_serializing_if = "String::is_empty")]
     holder: String,
@@ -172,6 +102,32 @@ pub(crate) struct Status {
     create_revision: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     recent_holds: Vec<Hold>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    number: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    share: Option<Share>,
+    #[serde(skip_serializing_if = "is_zero")]
+    subleases: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sublease_total: Option<Total>,
+    #[serde(skip_serializing_if = "is_zero")]
+    priority: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    yield_in: Option<String>,
+    #[serde(skip_serializing_if = "is_zero")]
+    shards: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group: Option<Group>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    done_until: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    runs: Option<Runs>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job: Option<Job>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    results: Option<Results>,
 }
 
 /// One place in the queue of a lease.
@@ -203,24 +159,17 @@ impl Lease {
             successor: waiter.successor,
             due_time: time(waiter.due_time.as_ref()),
         };
-        self.manifest.status.copied.queue = queue.iter().map(waiter).collect();
+        self.status.queue = queue.iter().map(waiter).collect();
         self
     }
 
     pub(crate) fn with_sums(mut self, total: Option<Total>, group: Option<Group>, runs: Option<Runs>) -> Self {
-        let standing = &mut self.manifest.status.standing;
-        (standing.sublease_total, standing.group, standing.runs) = (total, group, runs);
+        (self.status.sublease_total, self.status.group, self.status.runs) = (total, group, runs);
         self
     }
 }
 
 impl From<&v1::Lease> for Lease {
-    fn from(lease: &v1::Lease) -> Self {
-        Self { manifest: lease.into(), deprecated: lease.into() }
-    }
-}
-
-impl From<&v1::Lease> for Manifest {
     fn from(lease: &v1::Lease) -> Self {
         Self {
             api_version: manifest::VERSION,
@@ -235,7 +184,7 @@ impl From<&v1::Lease> for Manifest {
                 retention: duration(lease.retention.as_ref())
                     .map_or_else(|| manifest::FOREVER.to_owned(), json_duration),
             },
-            status: WholeStatus { copied: lease.into(), standing: lease.into() },
+            status: lease.into(),
         }
     }
 }
@@ -267,6 +216,19 @@ impl From<&v1::Lease> for Status {
             renew_revision: lease.renew_revision,
             create_revision: lease.create_revision,
             recent_holds: lease.recent_holds.iter().map(Hold::from).collect(),
+            number: lease.number,
+            share: lease.share.map(Share::from),
+            subleases: lease.subleases,
+            sublease_total: None,
+            priority: lease.priority,
+            yield_in: duration(lease.yield_in.as_ref()).map(json_duration),
+            shards: lease.shards,
+            group: groups::state(lease).map(Group::from),
+            due_time: time(lease.due_time.as_ref()),
+            done_until: time(lease.done_until.as_ref()),
+            runs: None,
+            job: lease.job.as_deref().map(Job::from),
+            results: lease.results.as_deref().map(Results::from),
         }
     }
 }
@@ -278,9 +240,7 @@ pub(crate) struct Leases {
     api_version: &'static str,
     kind: &'static str,
     metadata: ListMetadata,
-    items: Vec<Manifest>,
-    #[serde(flatten)]
-    deprecated: FlatLeases,
+    items: Vec<Lease>,
 }
 
 #[derive(Debug, Serialize)]
@@ -295,8 +255,7 @@ impl Leases {
             api_version: "v1",
             kind: "List",
             metadata: ListMetadata { revision },
-            items: leases.iter().map(Manifest::from).collect(),
-            deprecated: FlatLeases::new(leases, revision),
+            items: leases.iter().map(Lease::from).collect(),
         }
     }
 }
@@ -442,6 +401,8 @@ pub(crate) fn base64(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -461,7 +422,7 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(
-            serde_json::to_string(&Manifest::from(&lease)).unwrap(),
+            serde_json::to_string(&Lease::from(&lease)).unwrap(),
             r#"{"apiVersion":"tenure.dev/v1","kind":"Lease","metadata":{"name":"job","namespace":"default","labels":{"app":"web"},"annotations":{}},"spec":{"retention":"forever"},"status":{"state":"HELD","holder":"a","holderData":"10.0.0.1:80","token":1800000000000000,"duration":"15s","expiresIn":"12.345s","acquireTime":"2023-11-14T22:13:20Z","transitions":0,"waiters":0,"revision":7,"renewRevision":0,"createRevision":0}}"#
         );
     }
@@ -510,6 +471,68 @@ mod tests {
                     "no hold, and annotations that are empty on purpose"
                 );
                 assert_eq!(wanted.labels, Some([("app".to_owned(), "yes".to_owned())].into()));
+            }
+        }
+    }
+
+    /// Returns a lease that has every field.
+    fn whole(data: &'static [u8]) -> v1::Lease {
+        let (second, time) = (Some(prost_types::Duration { seconds: 1, nanos: 0 }), Some(Default::default()));
+        v1::Lease {
+            namespace: "jobs".into(),
+            name: "nightly".into(),
+            uid: "u".into(),
+            holder: "a".into(),
+            last_holder: "b".into(),
+            holder_data: data.into(),
+            duration: second,
+            expires_in: second,
+            retention: second,
+            acquire_time: time,
+            renew_time: time,
+            create_time: time,
+            labels: [("app".into(), "web".into())].into(),
+            annotations: [("owner".into(), "me".into())].into(),
+            recent_holds: vec![v1::Hold::default()],
+            ..Default::default()
+        }
+    }
+
+    /// Exports of 0.1.6 and earlier repeat each lease as flat keys.
+    #[test]
+    fn flat_keys_of_a_stored_export_are_ignored() {
+        for data in [&b"text"[..], b"\xff"] {
+            let mut export = serde_json::to_value(Lease::from(&whole(data))).unwrap();
+            let mut flat = export["status"].as_object().unwrap().clone();
+            flat.extend(export["metadata"].as_object().unwrap().clone());
+            flat.extend(export["spec"].as_object().unwrap().clone());
+            export["metadata"] = json!({"name": "other", "labels": {"app": "db"}});
+            let list = json!({"apiVersion": "v1", "kind": "List", "items": [export], "leases": [flat], "revision": 1});
+            export.as_object_mut().unwrap().extend(flat);
+            for document in [export, list] {
+                let [wanted] = &manifest::read(document.to_string().as_bytes()).unwrap()[..] else { panic!() };
+                assert_eq!((wanted.name.as_str(), &wanted.namespace, &wanted.hold), ("other", &None, &None));
+                assert_eq!(wanted.labels, Some([("app".to_owned(), "db".to_owned())].into()));
+            }
+        }
+    }
+
+    #[test]
+    fn field_at_the_wrong_level_of_a_written_manifest_is_an_error() {
+        let lease = "apiVersion: tenure.dev/v1\nkind: Lease\nmetadata: {name: a}\nlabels: {app: web}\n";
+        for (text, field) in [(lease, "labels"), ("apiVersion: v1\nkind: List\nleases: []\n", "leases")] {
+            let error = manifest::read(text.as_bytes()).unwrap_err();
+            assert!(error.contains(&format!("{field}: unknown field")), "{error}");
+        }
+    }
+
+    #[test]
+    fn export_is_applied_at_any_size() {
+        let long = v1::Lease { annotations: [("a".into(), "x".repeat(16_000))].into(), ..whole(b"text") };
+        for leases in [Vec::new(), vec![whole(b"text"); 4_000], vec![long; 180]] {
+            let list = Leases::new(&leases, 1);
+            for text in [crate::output::print::yaml(&list), serde_json::to_string(&list).unwrap()] {
+                assert_eq!(manifest::read(text.as_bytes()).unwrap().len(), leases.len());
             }
         }
     }

@@ -25,7 +25,6 @@ use crate::{
         text::{short, shown},
     },
     output::{
-        first_release::MemberAddresses,
         print::{Output, Printer},
         rows::or_dash,
         table::{Cell, Paint},
@@ -48,8 +47,6 @@ struct StatusView {
     cluster_id: String,
     served_by: u64,
     raft_leader_address: String,
-    /// The deprecated name of `raft_leader_address`.
-    raft_leader: String,
     term: u64,
     revision: u64,
     last_log_index: u64,
@@ -84,8 +81,6 @@ struct MemberView {
     peer_address: String,
     http_address: String,
     replica_id: String,
-    #[serde(flatten)]
-    deprecated: MemberAddresses,
 }
 
 impl From<&Member> for MemberView {
@@ -100,7 +95,6 @@ impl From<&Member> for MemberView {
             peer_address: member.peer_address.clone(),
             http_address: member.http_address.clone(),
             replica_id: member.replica_id.clone(),
-            deprecated: member.into(),
         }
     }
 }
@@ -207,7 +201,6 @@ fn status(printer: Printer, status: &StatusResponse, table_only: bool) -> Result
         Some(Output::Json | Output::Yaml) => printer.document(&StatusView {
             cluster_id: header.cluster_id,
             served_by: header.served_by,
-            raft_leader: header.raft_leader_address.clone(),
             raft_leader_address: header.raft_leader_address,
             term: status.term,
             revision: header.revision,
