@@ -6,7 +6,7 @@ use tenure_client::{
     v1::{self, ListEndedRequest},
 };
 
-use super::{history::HistoryArgs, why::with_version_hint};
+use super::history::HistoryArgs;
 use crate::{
     base::{
         fail::Failed,
@@ -93,7 +93,7 @@ async fn fetch(client: &Client, namespace: &str, args: &HistoryArgs) -> Result<v
             page_token: found.next_page_token,
         };
         let page =
-            client.raw().list_ended(request).await.map_err(|error| with_version_hint(error, "tenure history NAME"))?;
+            client.raw().list_ended(request).await?;
         found.holds.extend(page.holds);
         found.together.extend(page.together);
         found.incomplete |= page.incomplete;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tenure_client::{
-    Client, Code, Error,
+    Client, Error,
     v1::{
         self, GetRequest, HistoryRequest, ListRequest, UpdateJobRequest, UpdateJobResponse, list_request::Kind,
         update_job_request::Action,
@@ -163,7 +163,6 @@ pub(crate) async fn list(
     };
     let (mut all, now) = (client.raw().list_all(request).await?, clock::now());
     let mut rows: Vec<Vec<_>> = Vec::new();
-    // Earlier replicas list leases of all kinds.
     all.leases.retain(|lease| {
         let Some(row) = (if kind == Kind::Job { jobs::row(lease, now) } else { groups::row(lease) }) else {
             return false;
@@ -218,17 +217,8 @@ impl Job<'_> {
         UpdateJobRequest { namespace, name, action: action.into(), ..Default::default() }
     }
 
-    async fn update(&self, request: UpdateJobRequest) -> Result<UpdateJobResponse, Failed> {
-        self.client.raw().update_job(request).await.map_err(|error| {
-            let is_unknown_action = error.failure().violations.iter().any(|(field, _)| field == "action");
-            if is_unknown_action || error.failure().code == Code::Unimplemented {
-                return Failed::Refused(
-                    "the replica that responded runs an earlier release, which does not support this command".into(),
-                )
-                .hint("upgrade all replicas, and then run `tenure cluster upgrade --finish`");
-            }
-            error.into()
-        })
+    async fn update(&self, request: UpdateJobRequest) -> Result<UpdateJobResponse, Error> {
+        self.client.raw().update_job(request).await
     }
 
     async fn cancel(&self, args: &CancelArgs) -> Result<(), Failed> {
@@ -272,7 +262,7 @@ impl Job<'_> {
 
     async fn run(&self, args: &RunArgs) -> Result<(), Failed> {
         if !args.no_wait && self.get().await?.job.is_none_or(|job| job.runners.is_empty()) {
-            let hint = "start `tenure cron` for it on cluster version 8 or later, or submit a request with --no-wait";
+            let hint = "start `tenure cron` for it, or submit a request with --no-wait";
             return Err(Failed::Refused(self.sentence("has no runner that accepts requests")).hint(hint));
         }
         let lease = self.request_run(args.due).await?;
@@ -300,10 +290,8 @@ impl Job<'_> {
             _ if repeated == due.map(wire_time) => Ok(lease),
             Some(job) if job.request != 0 => Err(Failed::Refused(self.sentence("has another run requested"))
                 .hint(format!("wait for it to finish, or cancel it with `{}`", self.cancellation(job.request)))),
-            _ => Err(Failed::Refused(
-                self.sentence("has a runner from an earlier release, which would use today's date"),
-            )
-            .hint("upgrade or stop that runner; if the cluster upgrade has just finished, wait a minute")),
+            _ => Err(Failed::Refused(self.sentence("has a runner that does not support --due"))
+                .hint("stop that runner, which would use today's date")),
         }
     }
 
@@ -334,9 +322,7 @@ impl Job<'_> {
     }
 
     fn still_requested(&self, job: &v1::Job, why: &str) -> Failed {
-        // Before cluster version 9 a cancellation cannot name its run, and might stop a scheduled one.
-        let or_cancelled = job.account.as_ref().map(|_| format!(", or until `{}`", self.cancellation(job.request)));
-        let hint = format!("the request stays pending until it has run{}", or_cancelled.unwrap_or_default());
+        let hint = format!("the request stays pending until it has run, or until `{}`", self.cancellation(job.request));
         Failed::Unknown(self.sentence(why)).hint(hint)
     }
 

@@ -111,9 +111,8 @@ fn end_of(token: u64, holds: &[v1::Hold]) -> Option<Timestamp> {
     timestamp(holds.iter().find(|hold| hold.token == token)?.end_time.as_ref())
 }
 
-/// Finds the times at which nodes have left, if the output shows them. A watch does not have them, and neither has the
-/// list of an older server, so this reads those leases, many at a time. A stale read is enough: the replica that showed
-/// a node as Left has that change already.
+/// Finds the times at which nodes have left, if the output shows them. A watch does not have them, so this reads
+/// those leases, many at a time. A stale read is enough: the replica that showed a node as Left has that change already.
 async fn add_times_of_leaving(client: &Client, printer: Printer, nodes: &mut [Seen]) {
     if matches!(printer.output, Some(Output::Name)) {
         return;

@@ -1,6 +1,6 @@
 //! The flags by which `acquire`, `exec` and `elect` share a lease and compete for it.
 //!
-//! **Invariant**: a flag that is not given sets no field, so that older replicas keep working.
+//! **Invariant**: a flag that is not given sets no field.
 
 use std::time::Duration;
 

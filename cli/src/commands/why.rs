@@ -2,10 +2,10 @@
 
 use jiff::Timestamp;
 use serde::Serialize;
-use tenure_client::{Client, Error, NODES_NAMESPACE, v1::ExplainRequest};
+use tenure_client::{Client, NODES_NAMESPACE, v1::ExplainRequest};
 
 use crate::{
-    base::{command, fail::Failed, moment, text::wire_time},
+    base::{fail::Failed, moment, text::wire_time},
     output::{endings::Together, print::Printer, view},
 };
 
@@ -43,9 +43,7 @@ pub(crate) async fn why(client: &Client, printer: Printer, namespace: &str, args
         Err(error) if namespace == "default" && error.reason() == Some("LEASE_NOT_FOUND") => {
             (NODES_NAMESPACE, explain(NODES_NAMESPACE).await.map_err(|_| error)?)
         }
-        Err(error) => {
-            return Err(with_version_hint(error, &command::tenure(&["history", &args.name], &[("-n", namespace)])));
-        }
+        Err(error) => return Err(error.into()),
     };
     if printer.is_document() {
         return printer.document(&Explanation {
@@ -64,13 +62,4 @@ pub(crate) async fn why(client: &Client, printer: Printer, namespace: &str, args
         printer.line(&together.summary)?;
     }
     Ok(())
-}
-
-/// Replaces the error of a replica that is too old for the call. `instead` is a command that works on it.
-pub(super) fn with_version_hint(error: Error, instead: &str) -> Failed {
-    if error.reason() != Some("UNKNOWN_CALL") {
-        return error.into();
-    }
-    Failed::Refused("this command needs replicas that run 0.1.6 or later".into())
-        .hint(format!("until then, use `{instead}`"))
 }

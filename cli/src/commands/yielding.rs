@@ -106,10 +106,6 @@ pub(crate) async fn run(client: &Client, printer: Printer, namespace: &str, args
 
 /// Adds what helps to the refusals that only this command gets.
 fn refused(error: Error, namespace: &str, name: &str) -> Failed {
-    if error.reason() == Some("UNKNOWN_CALL") {
-        let endpoint = &error.failure().endpoint;
-        return Failed::Refused(format!("the replica at {endpoint} is too old for a yield; upgrade all replicas"));
-    }
     let quoted = |words: &[&str]| command::tenure(words, &[("-n", namespace)]);
     let parent = name.split_once(':').map_or(name, |(parent, _)| parent);
     let hint = match error.reason() {

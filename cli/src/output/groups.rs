@@ -20,7 +20,7 @@ pub(crate) fn is_group(lease: &v1::Lease) -> bool {
     lease.shards > 0 && lease.number.is_none()
 }
 
-/// Returns the state of a group, also of one whose workers are all gone. Earlier replicas tell only a part of it.
+/// Returns the state of a group, also of one whose workers are all gone. A stored group may have none yet.
 pub(crate) fn state(lease: &v1::Lease) -> Option<v1::Group> {
     let (shards, workers, without_holder) = (lease.shards, lease.waiters, lease.shards.saturating_sub(lease.subleases));
     lease.group.or_else(|| is_group(lease).then(|| v1::Group { shards, workers, without_holder, ..Default::default() }))

@@ -69,7 +69,7 @@ impl Schedule {
         let published: serde_json::Value = serde_json::from_slice(&lease.holder_data).unwrap_or_default();
         let next_due = published["nextDue"].as_str().and_then(|time| time.parse().ok());
         let next_due = next_due.filter(|due| Some(*due) > timestamp(lease.done_until.as_ref()));
-        // From cluster version 9 on, the cluster knows all that could make a job overdue.
+        // Only a job that was stored before cluster version 9 can be overdue without the cluster knowing it.
         if left_out::account(lease).is_some() {
             return Some(Self { next_due, states, unheld_since: None });
         }

@@ -17,14 +17,10 @@ use crate::{
     output::print::Printer,
 };
 
-/// The first cluster version whose replicas know `finish_upgrade`.
-pub(super) const FINISHED_VERSION: u32 = 7;
-
 pub(super) async fn finish_upgrade(client: &Client, printer: Printer) -> Result<(), Failed> {
-    // An older replica would drop the field, and complain of a request without limits.
     let status = client.raw().best_cluster_status(StatusRequest { include_health: true, ..Default::default() }).await?;
-    let supported = |member: &Member| member.health.as_ref().map_or(1, |health| health.supported_version);
-    let version = status.members.iter().map(supported).fold(FINISHED_VERSION, u32::max);
+    let supported = |member: &Member| member.health.as_ref().map_or_default(|health| health.supported_version);
+    let version = status.members.iter().map(supported).max().unwrap_or_default();
     if let Some(old) = status.members.iter().find(|member| (1..version).contains(&supported(member))) {
         let node = old.node_id;
         return Err(Failed::Refused(format!(
@@ -44,9 +40,7 @@ pub(super) async fn limits(
     leases: Option<u64>,
     waiters: Option<u32>,
 ) -> Result<(), Failed> {
-    let before = client.raw().best_cluster_status(StatusRequest::default()).await?.limits;
-    let before = before
-        .ok_or_else(|| Failed::Refused("the replica that responded is too old for this command: upgrade it".into()))?;
+    let before = client.raw().best_cluster_status(StatusRequest::default()).await?.limits.unwrap_or_default();
     if leases.is_some() || waiters.is_some() {
         let request = SetLimitsRequest {
             leases_per_namespace: leases.unwrap_or(0),

@@ -1,4 +1,4 @@
-//! One job as one runner sees it: its flags, its clock, and the calls that it makes with or without a record.
+//! One job as one runner sees it: its flags, its clock, and the calls that it makes.
 
 use std::{
     cell::{Cell, Ref, RefCell},
@@ -7,7 +7,7 @@ use std::{
 
 use jiff::{SignedDuration, Timestamp};
 use tenure_client::{
-    Cause, Client, Code, Error, LeaseBuilder,
+    Client, Code, Error, LeaseBuilder,
     clock::Readings,
     v1::{self, GetRequest, GetResponse, lease::State},
 };
@@ -23,7 +23,7 @@ use crate::{
     base::{
         clock::{self, since},
         fail::{Failed, RETRY_DELAY, may_pass},
-        text::{short, system_time, timestamp},
+        text::{system_time, timestamp},
     },
     commands::terms::set,
     output::runs::Published,
@@ -32,8 +32,6 @@ use crate::{
 
 /// The drain time of a run that is replaced or timed out.
 pub(super) const DEFAULT_DRAIN: Duration = Duration::from_secs(30);
-/// The longest timer. Timers notice neither that the clock was set nor that the machine has slept.
-pub(super) const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// The largest difference between clocks that the cluster accepts.
 pub(super) const MAX_SKEW: SignedDuration = SignedDuration::from_secs(60);
 
@@ -142,13 +140,8 @@ impl Job {
     }
 
     /// Returns the start of this process by the clock of [`Job::now`].
-    pub(super) fn started(&self) -> Timestamp {
+    fn started(&self) -> Timestamp {
         minus(self.now(), since(self.begun))
-    }
-
-    /// Returns the time until a run is to begin, or until the clock is to be read again.
-    pub(super) fn until(&self, due: Timestamp) -> Duration {
-        Duration::try_from(due.duration_since(self.now())).unwrap_or_default().min(MAX_SLEEP)
     }
 
     /// Tells, once, that the clock was set forward beyond a due time.
@@ -236,14 +229,6 @@ impl Job {
         self.time_left(due).is_some_and(|left| left.is_zero())
     }
 
-    /// Returns the first due time that can still begin in time, if this one cannot.
-    pub(super) fn instead_of_late(&self, due: Timestamp) -> Option<Timestamp> {
-        let limit = self.args.start_within.filter(|_| self.is_late(due))?;
-        let next = self.after(minus(self.now(), limit).max(due));
-        self.warn(&format!("the runs from {due} until before {next} cannot start within {}", short(limit)));
-        Some(next)
-    }
-
     pub(super) fn request(&self, run: Run) -> LeaseBuilder {
         let (schedule, time_zone) = (self.timetable().text(), self.timetable().zone_name().to_owned());
         let next_due = self.after(run.due().unwrap_or_else(|| self.now())).to_string();
@@ -268,9 +253,7 @@ impl Job {
         let failure = error.failure();
         let is_lasting = matches!(error, Error::Misuse(_))
             || matches!(failure.code, Code::PermissionDenied | Code::Unauthenticated)
-            || error.reason() == Some("CLUSTER_VERSION_TOO_OLD")
-            || (error.reason() == Some("SHARDS_MISMATCH") && !self.has_started.get())
-            || failure.cause == Some(Cause::ReplicaTooOld);
+            || (error.reason() == Some("SHARDS_MISMATCH") && !self.has_started.get());
         if failure.violations.iter().any(|(field, _)| field == "due_time") {
             self.warn(&format!("{CLOCK_AHEAD}, so the cluster rejects the run for now; retrying"));
         } else if is_lasting && !may_pass(&error) {

@@ -19,8 +19,6 @@ mod schedule;
 mod seen;
 mod spelling;
 mod timetable;
-#[cfg(target_os = "linux")]
-mod unrecorded;
 
 use std::{ffi::OsString, time::Duration};
 

@@ -232,7 +232,7 @@ impl Plan {
         let digest_of = |period: &v1::job::Period| digest(&period.schedules, &period.time_zone);
         let present = &at.record.periods[0];
         let in_force = digest_of(present);
-        // A runner of an earlier release does not tell its schedules, so it may have asked for these.
+        // A runner that sends no digest may use these schedules.
         let asks_for_it =
             |runner: &v1::job::Runner| runner.name != self.holder && [in_force, 0].contains(&runner.schedule_digest);
         if in_force == self.digest || at.record.runners.iter().any(asks_for_it) {

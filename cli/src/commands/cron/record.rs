@@ -33,7 +33,6 @@ use crate::{
         jobs::{period, schedule_of},
         runs::Schedule,
     },
-    supervise::results::is_too_old,
 };
 
 const ATTEND_INTERVAL: Duration = Duration::from_secs(60);
@@ -125,14 +124,12 @@ impl Record {
         Ok(answer)
     }
 
-    /// Writes the schedules of this runner. A job that had none begins with the due time `first`. Returns false if the
-    /// cluster keeps no records yet.
-    pub(super) async fn register(&self, first: Timestamp) -> Result<bool, Failed> {
+    /// Writes the schedules of this runner. A job that had none begins with the due time `first`.
+    pub(super) async fn register(&self, first: Timestamp) -> Result<(), Failed> {
         loop {
             match self.try_register(first).await {
-                Ok(true) => return Ok(true),
+                Ok(true) => return Ok(()),
                 Ok(false) => sleep(RETRY_DELAY).await,
-                Err(error) if is_too_old(&error) => return Ok(false),
                 Err(error) if may_pass(&error) => self.job.endure(error).await?,
                 Err(error) => return Err(error.into()),
             }

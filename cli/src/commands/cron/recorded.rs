@@ -1,4 +1,4 @@
-//! Takes the steps of a runner's plan, while its cluster keeps a record of the job.
+//! Takes the steps of a runner's plan.
 
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
@@ -9,7 +9,7 @@ use tenure_client::{
 use tokio::time::timeout;
 
 use super::{
-    job::{Job, MAX_SLEEP},
+    job::Job,
     plan::{Move, Plan, Step, plus},
     record::Record,
     seen::{Run, Seen},
@@ -18,6 +18,9 @@ use crate::{
     base::{fail::Failed, text::system_time},
     output::left_out,
 };
+
+/// The longest timer. Timers notice neither that the clock was set nor that the machine has slept.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
 
 pub(super) struct Recorded {
     job: Rc<Job>,
@@ -31,8 +34,8 @@ impl Recorded {
         Self { job: Rc::clone(job), record: Rc::clone(record), plan }
     }
 
-    /// Waits until this runner has a run.
-    pub(super) async fn next_run(&self) -> Result<(Run, Lease), Failed> {
+    /// Waits until this runner has a run. If it has one already, that is the run which replaces it.
+    pub(super) async fn next_run(self: Rc<Self>) -> Result<(Run, Lease), Failed> {
         let (job, record) = (&self.job, &self.record);
         let mut was_missing = false;
         loop {

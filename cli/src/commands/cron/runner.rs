@@ -3,7 +3,7 @@
 //! **Invariant**: without `--at-most-once`, a run is completed only after its command has ended under the
 //! lease. With it, the command starts only after the cluster has confirmed the completion.
 
-use std::{cell::Cell, pin::pin, rc::Rc, time::Duration};
+use std::{pin::pin, rc::Rc, time::Duration};
 
 use jiff::Timestamp;
 use tenure_client::{
@@ -23,7 +23,6 @@ use super::{
     record::Record,
     recorded::Recorded,
     seen::Run,
-    unrecorded::Unrecorded,
 };
 use crate::{
     base::{
@@ -83,10 +82,19 @@ pub(crate) async fn cron(client: &Client, namespace: &str, args: CronArgs, inher
     }
     let record = Rc::new(Record::new(&job));
     let running = async {
-        let Some(source) = unless_ended(&mut signals, Source::open(&job, &record)).await else { return Ok(()) };
-        let source = Rc::new(source?);
-        let mut runner =
-            Runner { job, source, rules, inherited, signals, asking: None, failed_starts: 0, is_ending: false };
+        let Some(registered) = unless_ended(&mut signals, register(&job, &record)).await else { return Ok(()) };
+        registered?;
+        let mut runner = Runner {
+            recorded: Rc::new(Recorded::new(&job, &record)),
+            record: Rc::clone(&record),
+            job,
+            rules,
+            inherited,
+            signals,
+            asking: None,
+            failed_starts: 0,
+            is_ending: false,
+        };
         let ran = tokio::select! {
             ran = runner.run() => ran,
             never = record.keep() => match never {},
@@ -99,58 +107,19 @@ pub(crate) async fn cron(client: &Client, namespace: &str, args: CronArgs, inher
     ran
 }
 
-/// The source of runs: the record of the job, or the flags alone until the cluster keeps one.
-struct Source {
-    record: Rc<Record>,
-    recorded: Recorded,
-    unrecorded: Unrecorded,
-    has_record: Cell<bool>,
-}
-
-impl Source {
-    async fn open(job: &Rc<Job>, record: &Rc<Record>) -> Result<Self, Failed> {
-        let first = job.first_due(job.read().await?)?;
-        let has_record = record.register(first).await?;
-        let seen = record.seen();
-        job.introduce(
-            if has_record { seen.next_due() } else { Some(first) },
-            timestamp(seen.lease.done_until.as_ref()),
-        );
-        if !has_record && job.args.retries > 0 {
-            job.warn("warning: --retries has no effect until the cluster is upgraded to version 8");
-        }
-        if !has_record && job.args.max_attempts.is_some() {
-            job.warn("warning: --max-attempts has no effect until the cluster is upgraded to version 8");
-        }
-        job.has_started.set(true);
-        let (recorded, unrecorded) = (Recorded::new(job, record), Unrecorded::new(job, first));
-        Ok(Self { record: Rc::clone(record), recorded, unrecorded, has_record: Cell::new(has_record) })
-    }
-
-    /// Waits until this runner has a run. If it has one already, that is the run which replaces it.
-    async fn next_run(self: Rc<Self>) -> Result<(Run, Lease), Failed> {
-        if !self.has_record.get() && self.recorded.plan.borrow().holding.is_some() {
-            self.unrecorded.replace().await;
-        }
-        while !self.has_record.get() {
-            match self.unrecorded.next_run().await? {
-                Some(granted) => return Ok(granted),
-                None => self.has_record.set(self.record.register(self.unrecorded.due.get()).await?),
-            }
-        }
-        self.recorded.next_run().await
-    }
-
-    /// Tells whether a later run has taken the place of this one.
-    fn has_passed(&self, run: Run) -> bool {
-        let next = if self.has_record.get() { self.record.seen().next_due() } else { Some(self.unrecorded.due.get()) };
-        run.due().is_some_and(|due| next > Some(due))
-    }
+/// Registers the job and this runner with the cluster.
+async fn register(job: &Job, record: &Record) -> Result<(), Failed> {
+    record.register(job.first_due(job.read().await?)?).await?;
+    let seen = record.seen();
+    job.introduce(seen.next_due(), timestamp(seen.lease.done_until.as_ref()));
+    job.has_started.set(true);
+    Ok(())
 }
 
 struct Runner {
     job: Rc<Job>,
-    source: Rc<Source>,
+    record: Rc<Record>,
+    recorded: Rc<Recorded>,
     rules: Rules,
     inherited: Inherited,
     signals: Signals,
@@ -164,20 +133,20 @@ struct Runner {
 
 impl Runner {
     async fn run(&mut self) -> Result<(), Failed> {
-        let source = Rc::clone(&self.source);
-        let ask = || spawn_local(Rc::clone(&source).next_run());
+        let (record, recorded) = (Rc::clone(&self.record), Rc::clone(&self.recorded));
+        let ask = || spawn_local(Rc::clone(&recorded).next_run());
         while !self.is_ending {
             let Some(granted) = unless_ended(&mut self.signals, self.asking.get_or_insert_with(ask)).await else {
                 break;
             };
             self.asking = None;
             let (run, lease) = granted.map_err(std::io::Error::other)??;
-            source.recorded.plan.borrow_mut().holding = Some(run);
+            recorded.plan.borrow_mut().holding = Some(run);
             let replaces = self.job.args.overlap == Overlap::Replace;
-            self.asking = (replaces || source.has_record.get()).then(ask);
+            self.asking = Some(ask());
             let leases = Leases::new(vec![lease]);
-            let is_completed = self.work(run, &leases).await?;
-            if self.is_ending || self.failed_starts > 0 || !(replaces && source.has_passed(run)) {
+            self.work(run, &leases).await?;
+            if self.is_ending || self.failed_starts > 0 || !(replaces && self.has_passed(run)) {
                 self.give_up().await;
             }
             // A release that takes long goes on in the background, and one that fails leaves the hold to run out.
@@ -186,14 +155,15 @@ impl Runner {
                 // The other runners go first.
                 self.unless_ended(sleep(retry_pause(self.failed_starts))).await;
             }
-            if source.has_record.get() {
-                self.unless_ended(source.record.refresh()).await.transpose()?;
-            } else if let Some(due) = run.due().filter(|_| is_completed) {
-                source.unrecorded.completed(due);
-            }
-            source.recorded.plan.borrow_mut().holding = None;
+            self.unless_ended(record.refresh()).await.transpose()?;
+            recorded.plan.borrow_mut().holding = None;
         }
         Ok(())
+    }
+
+    /// Tells whether a later run has replaced this one.
+    fn has_passed(&self, run: Run) -> bool {
+        run.due().is_some_and(|due| self.record.seen().next_due() > Some(due))
     }
 
     /// Gives up the place of the request for the next run, or its grant.
@@ -211,25 +181,25 @@ impl Runner {
         done
     }
 
-    /// Makes one attempt at a run. Returns whether the run is completed.
-    async fn work(&mut self, run: Run, leases: &Leases) -> Result<bool, Failed> {
+    /// Makes one attempt at a run.
+    async fn work(&mut self, run: Run, leases: &Leases) -> Result<(), Failed> {
         let (job, at_most_once) = (Rc::clone(&self.job), self.job.args.at_most_once);
         if let Some(obstacle) = obstacle(&job.args.command[0]) {
             self.did_not_start(run, leases, &not_started(obstacle.code, obstacle.why));
-            return Ok(false);
+            return Ok(());
         }
-        let Some(date) = self.date_of(run, leases).await? else { return Ok(false) };
+        let Some(date) = self.date_of(run, leases).await? else { return Ok(()) };
         if run.due().is_some_and(|due| job.is_late(due)) || (at_most_once && !self.complete(run, leases, None).await) {
-            return Ok(false);
+            return Ok(());
         }
         if self.is_ending {
             leases.set_stop_cause(&StopCause::Shutdown);
         }
         if self.is_ending || leases.loss().is_some() {
             self.cut_short(run, leases, "it was interrupted before its command started");
-            return Ok(at_most_once);
+            return Ok(());
         }
-        let Some(result) = self.execute(run, date, leases).await? else { return Ok(at_most_once) };
+        let Some(result) = self.execute(run, date, leases).await? else { return Ok(()) };
         self.failed_starts = 0;
         leases.set_result(&result);
         let is_retried = result.failed && self.has_retries(run).await;
@@ -238,7 +208,7 @@ impl Runner {
             let why = if result.message.is_empty() { String::new() } else { format!(" ({})", result.message) };
             let again = if !is_retried {
                 ""
-            } else if job.flags.is_retry_too_late(&self.source.record.seen(), run, job.now()) {
+            } else if job.flags.is_retry_too_late(&self.record.seen(), run, job.now()) {
                 "; --start-within leaves no time for a retry"
             } else {
                 ", and is tried again"
@@ -247,7 +217,7 @@ impl Runner {
         } else if is_completed {
             job.say(&format!("{run} is completed"));
         }
-        Ok(is_completed)
+        Ok(())
     }
 
     /// Returns the time that the command of a run finds in `TENURE_DUE_TIME`; `None` if this process is to end.
@@ -255,7 +225,7 @@ impl Runner {
         if let Run::Due(due) = run {
             return Ok(Some(due));
         }
-        let record = Rc::clone(&self.source.record);
+        let record = Rc::clone(&self.record);
         let Some(seen) = self.unless_ended(record.refresh()).await.transpose()? else { return Ok(None) };
         let own = seen.lease.recent_holds.iter().find(|hold| leases.tokens().contains(&hold.token));
         // A run that was cancelled meanwhile is done, and the record no longer has its date.
@@ -318,7 +288,7 @@ impl Runner {
 
     /// Tells of a run whose command could not finish. It has failed if nobody will make it up.
     fn cut_short(&self, run: Run, leases: &Leases, why: &str) {
-        let (args, seen) = (&self.job.args, self.source.record.seen());
+        let (args, seen) = (&self.job.args, self.record.seen());
         let own = seen.lease.recent_holds.iter().find(|hold| leases.tokens().contains(&hold.token));
         let left = if own.is_some_and(|hold| hold.done && hold.result.is_some()) {
             "was cancelled"
@@ -326,7 +296,7 @@ impl Runner {
             leases.set_result(&HoldResult::failure(exec_code::LOST.into(), "interrupted"));
             "will not be retried"
         } else {
-            if self.source.has_passed(run) {
+            if self.has_passed(run) {
                 leases.set_result(&HoldResult::failure(exec_code::LOST.into(), "replaced by a later run"));
             }
             "is not completed"
@@ -335,8 +305,8 @@ impl Runner {
     }
 
     async fn has_retries(&mut self, run: Run) -> bool {
-        let (record, retries) = (Rc::clone(&self.source.record), self.job.args.retries);
-        if retries == 0 || !self.source.has_record.get() {
+        let (record, retries) = (Rc::clone(&self.record), self.job.args.retries);
+        if retries == 0 {
             return false;
         }
         // If the record cannot be read now, the last copy decides.
@@ -347,7 +317,7 @@ impl Runner {
     /// Completes a run, through outages. Returns false if the cluster refuses, because the hold has ended. A signal to
     /// end leaves a little time, so that finished work is not repeated.
     async fn complete(&mut self, run: Run, leases: &Leases, result: Option<&HoldResult>) -> bool {
-        let (job, seen) = (Rc::clone(&self.job), self.source.record.seen());
+        let (job, seen) = (Rc::clone(&self.job), self.record.seen());
         let request = CompleteRequest {
             namespace: job.namespace.clone(),
             name: job.args.name.clone(),

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tenure_client::{
-    Client, Code, Error,
-    v1::{AbandonItem, AbandonRequest, ReleaseRequest, release_response::Outcome},
+    Client, Error,
+    v1::{AbandonItem, AbandonRequest, release_response::Outcome},
 };
 use tokio::{
     sync::Semaphore,
@@ -50,12 +50,9 @@ impl Cluster {
         let mut previous = None;
         loop {
             let result = self.client.raw().abandon(AbandonRequest::default()).await;
-            let state = Some(result.as_ref().err().map(|error| (lacks_abandon(error), may_pass(error))));
+            let state = Some(result.as_ref().err().map(may_pass));
             let text = match &result {
                 Ok(_) => "connected to the cluster".to_owned(),
-                Err(error) if lacks_abandon(error) => "connected to a cluster before version 11: elections and locks \
-                    are handed over, but heartbeats, runs and shards expire as usual until the cluster is upgraded"
-                    .to_owned(),
                 Err(error) => format!("cannot use the cluster, and will keep trying: {error}"),
             };
             if std::mem::replace(&mut previous, state) != state {
@@ -81,57 +78,38 @@ impl Cluster {
     }
 
     async fn end_batch(&self, batch: &[Request]) -> Vec<Fate> {
-        let is_old_cluster = match self.abandon(batch).await {
-            Ok(fates) => return fates,
-            Err(error) => lacks_abandon(&error),
-        };
+        if let Ok(fates) = self.abandon(batch).await {
+            return fates;
+        }
         // One forbidden request fails its whole batch, and must not keep the others held.
         let mut calls = JoinSet::new();
         for (number, request) in batch.iter().cloned().enumerate() {
             let cluster = self.clone();
-            calls.spawn(async move { (number, cluster.end_one(request, is_old_cluster).await) });
+            calls.spawn(async move { (number, cluster.end_one(request).await) });
         }
         BTreeMap::from_iter(calls.join_all().await).into_values().collect()
     }
 
-    async fn end_one(&self, request: Request, is_old_cluster: bool) -> Fate {
-        let result = if !is_old_cluster {
-            self.abandon(&[request]).await.map(|mut fates| fates.pop().unwrap_or(Fate::Unknown))
-        } else if request.is_plain_lease {
-            let Request { id, namespace, name, holder, .. } = request;
-            let release = ReleaseRequest { namespace, name, holder, request_id: id, ..ReleaseRequest::default() };
-            self.with_retries(|| self.client.raw().release(release.clone())).await.map(|it| fate(it.outcome()))
-        } else {
-            Ok(Fate::Left("heartbeats, runs and shards require cluster version 11".into()))
-        };
-        result.unwrap_or_else(|error| Fate::Left(error.failure().message.clone()))
+    async fn end_one(&self, request: Request) -> Fate {
+        match self.abandon(&[request]).await {
+            Ok(mut fates) => fates.pop().unwrap_or(Fate::Unknown),
+            Err(error) => Fate::Left(error.failure().message.clone()),
+        }
     }
 
+    /// Repeats the call until the cluster decides it. The caller limits the time.
     async fn abandon(&self, requests: &[Request]) -> Result<Vec<Fate>, Error> {
         let item =
-            |Request { id, namespace, name, holder, .. }| AbandonItem { namespace, name, holder, request_id: id };
+            |Request { id, namespace, name, holder }| AbandonItem { namespace, name, holder, request_id: id };
         let request = AbandonRequest { items: requests.iter().cloned().map(item).collect() };
-        let response = self.with_retries(|| self.client.raw().abandon(request.clone())).await?;
-        Ok(response.outcomes().map(fate).collect())
-    }
-
-    /// Repeats a call until the cluster decides it. The caller limits the time.
-    async fn with_retries<T, F>(&self, call: impl Fn() -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<T, Error>>,
-    {
         let _turn = self.calls.acquire().await;
         loop {
-            match call().await {
-                Err(error) if may_pass(&error) && !lacks_abandon(&error) => sleep(RETRY_DELAY).await,
-                decided => return decided,
+            match self.client.raw().abandon(request.clone()).await {
+                Err(error) if may_pass(&error) => sleep(RETRY_DELAY).await,
+                decided => return Ok(decided?.outcomes().map(fate).collect()),
             }
         }
     }
-}
-
-fn lacks_abandon(error: &Error) -> bool {
-    error.code() == Code::Unimplemented || error.reason() == Some("CLUSTER_VERSION_TOO_OLD")
 }
 
 fn fate(outcome: Outcome) -> Fate {

@@ -44,7 +44,6 @@ struct Fields {
     namespace: String,
     name: String,
     holder: String,
-    kind: String,
 }
 
 /// Returns the process id from the first line of a connection, or the reason to reject the connection.
@@ -71,11 +70,11 @@ pub(super) fn accept_hello(line: &[u8], own: &Identity) -> Result<String, String
 
 /// Parses a later line. It ignores a request that is too large for the cluster to accept.
 pub(super) fn parse(line: &[u8]) -> Option<Message> {
-    let Fields { add, drop, namespace, name, holder, kind } = serde_json::from_slice(line).ok()?;
+    let Fields { add, drop, namespace, name, holder } = serde_json::from_slice(line).ok()?;
     let Some(id) = add else { return drop.map(Message::Drop) };
     let sizes = [(&id, 128), (&namespace, 63), (&name, 253), (&holder, 256)];
     let is_valid = sizes.iter().all(|(text, max)| (1..=*max).contains(&text.len()));
-    is_valid.then(|| Message::Add(Request { id, namespace, name, holder, is_plain_lease: kind == "lease" }))
+    is_valid.then_some(Message::Add(Request { id, namespace, name, holder }))
 }
 
 /// Returns the line that tells a process whether it is guarded.
@@ -136,16 +135,14 @@ mod tests {
     }
 
     #[test]
-    fn only_the_kind_lease_may_be_released() {
-        let add = |holder: &str, kind: &str| {
-            let line = json!({"add": "r", "namespace": "n", "name": "l", "holder": holder, "kind": kind, "new": 1});
+    fn request_may_have_unknown_fields_but_no_invalid_ones() {
+        let add = |holder: &str| {
+            let line = json!({"add": "r", "namespace": "n", "name": "l", "holder": holder, "kind": "lease", "new": 1});
             parse(line.to_string().as_bytes())
         };
-        for kind in ["lease", "heartbeat", "run", "worker", "future"] {
-            assert!(matches!(add("h", kind), Some(Message::Add(it)) if it.is_plain_lease == (kind == "lease")));
-        }
+        assert!(matches!(add("h"), Some(Message::Add(it)) if it.holder == "h"));
         assert_eq!(
-            [add("", "lease"), add(&"h".repeat(257), "lease"), parse(b"{}"), parse(b"\xff")],
+            [add(""), add(&"h".repeat(257)), parse(b"{}"), parse(b"\xff")],
             [None, None, None, None]
         );
         assert_eq!(parse(br#"{"drop":"r"}"#), Some(Message::Drop("r".into())));

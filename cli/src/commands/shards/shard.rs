@@ -10,7 +10,7 @@ use std::{
 
 use rustix::process::Signal;
 use tenure_client::{Client, HoldResult, Lease, clock::Readings};
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::AbortHandle;
 
 use super::ShardsArgs;
 use crate::{
@@ -53,17 +53,8 @@ pub(super) struct Site<'a> {
     pub(super) notes: Notes,
     /// Set once the worker stops. It starts no command from then on.
     pub(super) ending: Option<Ending>,
-    /// The task that waits for cluster version 8; `None` if the cluster had it at the start.
-    pub(super) upgrade: Option<JoinHandle<()>>,
-    /// Before that version, the exit code and the message of the first command that could not be started.
+    /// With `--restart-in-place`, the exit code and the message of the first command that could not be started.
     pub(super) failure: Option<(u8, String)>,
-}
-
-impl Site<'_> {
-    /// Tells whether the cluster lets a shard that has failed wait, and gives it to another worker.
-    fn heals(&self) -> bool {
-        !self.args.restart_in_place && self.upgrade.as_ref().is_none_or(JoinHandle::is_finished)
-    }
 }
 
 /// The way in which a worker stops.
@@ -137,7 +128,7 @@ impl Shard {
     pub(super) fn start(&mut self, site: &mut Site<'_>) {
         if let Err(error) = self.spawn(site) {
             let text = format!("cannot start a process for {}:{}: {error}", site.place, self.number);
-            if site.heals() {
+            if !site.args.restart_in_place {
                 self.lease.set_stop_cause(&results::failed_with(exec_code::NOT_RUN));
                 return self.fail(site, &text, &results::not_started(exec_code::NOT_RUN, error));
             }
@@ -238,7 +229,7 @@ impl Shard {
     fn ended_by_itself(&mut self, site: &mut Site<'_>, status: ExitStatus, ran: Duration) {
         let (code, shard) = (exit_code(status), format!("{}:{}", site.place, self.number));
         let may_not_have_started = matches!(code, exec_code::NOT_EXECUTABLE | exec_code::NOT_FOUND) && ran < START_TIME;
-        if code != 0 && site.heals() {
+        if code != 0 && !site.args.restart_in_place {
             self.lease.set_stop_cause(&results::stop_cause(status));
             let obstacle = may_not_have_started.then(|| obstacle(&site.args.command[0])).flatten();
             let result =

@@ -6,14 +6,10 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use rustix::process::Signal;
-use tenure_client::{
-    Client, Error, Lease, ShardGroup,
-    clock::Readings,
-    v1::{UpdateJobRequest, update_job_request::Action},
-};
+use tenure_client::{Client, Error, Lease, ShardGroup, clock::Readings};
 use tokio::{
     sync::Semaphore,
-    task::{JoinHandle, JoinSet},
+    task::JoinSet,
     time::{sleep, timeout},
 };
 
@@ -35,7 +31,7 @@ use crate::{
         tree::{Family, Process},
     },
     supervise::{
-        results::{UPGRADE_INTERVAL, failed_with, is_too_old},
+        results::failed_with,
         roster::Roster,
         survivors::Notes,
         waiting::{HANDLED, MAX_SLEEP, unless_ended},
@@ -72,9 +68,6 @@ pub(crate) async fn shards(
     let Some(group) = unless_ended(&mut signals, join(client, namespace, &args)).await.transpose()? else {
         return Ok(());
     };
-    let Some(upgrade) = unless_ended(&mut signals, upgrade(client, namespace, &args, group.holder())).await else {
-        return Ok(());
-    };
     let mut notes = Notes::default();
     let roster = Roster::new(&mut notes);
     if !rules.quiet {
@@ -93,7 +86,6 @@ pub(crate) async fn shards(
             roster,
             notes,
             ending: None,
-            upgrade,
             failure: None,
         },
         group: Some(group),
@@ -107,31 +99,6 @@ pub(crate) async fn shards(
         has_had_shards: false,
     };
     worker.run(&mut signals).await
-}
-
-/// Returns a task that ends when the cluster has version 8, unless it has that already.
-async fn upgrade(client: &Client, namespace: &str, args: &ShardsArgs, holder: &str) -> Option<JoinHandle<()>> {
-    // A worker is no runner, so the call changes nothing. It needs the right to acquire under this name, as a worker does.
-    let (namespace, name, runner) = (namespace.to_owned(), args.name.clone(), holder.to_owned());
-    let request = UpdateJobRequest { namespace, name, runner, action: Action::Leave.into(), ..Default::default() };
-    let client = client.clone();
-    is_before_upgrade(&client, &request).await.then(|| {
-        tokio::spawn(async move {
-            while is_before_upgrade(&client, &request).await {
-                sleep(UPGRADE_INTERVAL).await;
-            }
-        })
-    })
-}
-
-async fn is_before_upgrade(client: &Client, request: &UpdateJobRequest) -> bool {
-    loop {
-        match client.raw().update_job(request.clone()).await {
-            Err(error) if may_pass(&error) && !is_too_old(&error) => sleep(RETRY_DELAY).await,
-            // Any other refusal tells nothing of the version, and the worker's own pauses are safe with both.
-            answer => return answer.is_err_and(|error| error.reason() != Some("LEASE_NOT_FOUND")),
-        }
-    }
 }
 
 async fn join(client: &Client, namespace: &str, args: &ShardsArgs) -> Result<ShardGroup, Error> {

@@ -1,5 +1,5 @@
-//! `tenure guard` with real processes: its guide, its socket file, its limits and older clusters. `sdk-tests/guard.py`
-//! tests the proof of death with every SDK.
+//! `tenure guard` with real processes: its guide, its socket file and its limits. `sdk-tests/guard.py` tests the
+//! proof of death with every SDK.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use anyhow::{Context as _, ensure};
 use prost_types::Timestamp;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tenure_tests::{Cluster, Settings, Tool, binaries, releases, v1::ending::Cause, wait::HANG_TIMEOUT};
+use tenure_tests::{Cluster, Tool, binaries, v1::ending::Cause, wait::HANG_TIMEOUT};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
     net::UnixStream,
@@ -206,33 +206,5 @@ async fn guard_outlasts_an_outage_and_then_ends_the_lease() -> anyhow::Result<()
     guard.says("a process died: ended default/main").await?;
     ensure!(cluster.api().get("default", "main").await?.holder.is_empty());
     late.says("connected to the cluster").await?;
-    cluster.passed()
-}
-
-#[tokio::test]
-#[ignore = "builds an older release: .ci/run upgrades"]
-async fn older_release_hands_over_by_a_release_until_the_upgrade_is_finished() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("guard-upgrade", Settings::one())?;
-    let release = releases::named("4de87a1")?;
-    releases::install(cluster.replica(1)?, Some(&release))?;
-    cluster.start_all().await?;
-    let guard = tenure(&cluster, "guard")?;
-    guard.says("before version 11").await?;
-    let node = tenure(&cluster, "heartbeat web --duration 1h")?;
-    printed(&node, "READY").await?;
-    node.says("guarded by").await?;
-    node.signal(Signal::KILL)?;
-    guard.says("nodes/web of web will expire as usual").await?;
-    ensure!(cluster.api().get("nodes", "web").await?.holder == "web");
-
-    // A handover does not end the way back.
-    for (number, program) in [Some(&release), None, Some(&release), None].into_iter().enumerate() {
-        cluster.kill_all()?;
-        releases::install(cluster.replica(1)?, program)?;
-        cluster.start_all().await?;
-        ensure!(crash_leader(&cluster, &format!("old-{number}")).await? != Cause::Died);
-    }
-    tenure(&cluster, "cluster upgrade --finish")?.ended().await?.exited(0)?;
-    ensure!(crash_leader(&cluster, "new").await? == Cause::Died);
     cluster.passed()
 }

@@ -1,12 +1,12 @@
 //! Runners and workers do their work, or tell that they do not, through failing, hanging and missing
-//! commands, a rolling deploy, the death of the raft leader, and an upgrade.
+//! commands, a rolling deploy, and the death of the Raft leader.
 
 use std::fs;
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use tenure_tests::{
-    Cluster, Settings, Tool, clock, releases,
+    Cluster, Tool, clock,
     v1::{self, job::State},
 };
 
@@ -106,32 +106,5 @@ async fn no_run_is_lost_or_repeated_no_failure_is_silent_and_shards_heal() -> an
     ensure!(due.take(done.len()).eq(done.iter().copied()) && done.last() > Some(&changed), "{changed}: {done:?}");
     let has_started = |hold: &v1::Hold| hold.result.as_ref().is_some_and(|result| result.code != 127);
     ensure!(holds.iter().filter(|hold| hold.done).all(has_started) && !dir.join("overlap").exists(), "{holds:?}");
-    cluster.passed()
-}
-
-#[tokio::test]
-#[ignore = "builds an older release: .ci/run upgrades"]
-async fn older_release_is_upgraded_to_results_while_runners_and_workers_go_on() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("cli-work-upgrade", Settings::one())?;
-    releases::install(cluster.replica(1)?, Some(&releases::named("1e19452")?))?;
-    cluster.start_all().await?;
-    let steady = runner(&cluster, "@every 1s", "job --duration 10m", "", None)?;
-    let replacing = runner(&cluster, "@every 1s", "slow --overlap replace --duration 3s", "exec sleep 120", None)?;
-    let failing = worker(&cluster, "mail --count 1", "exit 3")?;
-    failing.says("exit code 3, and starts again").await?;
-    ensure!(runs(&replacing, 2).await?.is_sorted_by(|earlier, later| earlier < later));
-    stop(replacing).await?;
-    runs(&steady, 1).await?;
-    ensure!(tenure(&cluster, "jobs -o name", 0).await?.out.starts_with("lease/job\n"));
-
-    cluster.kill_all()?;
-    releases::install(cluster.replica(1)?, None)?;
-    cluster.start_all().await?;
-    tenure(&cluster, "cluster upgrade --finish", 0).await?;
-    has_runners(&cluster, "job", 1).await?;
-    is_up_to_date(&cluster).await?;
-    let made = stop(steady).await?;
-    ensure!(made.is_sorted_by(|earlier, later| earlier + 1 == *later), "{made:?}");
-    failing.says("the shard is released").await?;
     cluster.passed()
 }

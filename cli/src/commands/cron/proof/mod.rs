@@ -32,11 +32,11 @@ const INTERVALS: [u64; 5] = [2, 5, 7, 20, 45];
 #[derive(Clone, Copy)]
 struct Build {
     cluster_version: u32,
-    /// False for runners that plan nothing while they make a requested run, as those of 0.1.3.
+    /// False for runners that plan nothing while they make a requested run, which is a fault.
     plans_during_requests: bool,
 }
 
-const PRESENT: Build = Build { cluster_version: 10, plans_during_requests: true };
+const PRESENT: Build = Build { cluster_version: 11, plans_during_requests: true };
 
 fn random_flags(rng: &mut SmallRng) -> Flags {
     let at_most_once = rng.random_bool(0.25);
@@ -161,7 +161,7 @@ fn every_due_time_has_one_outcome_and_attention_follows_from_it() {
 fn schedule_of_a_trial_gives_way_and_that_of_a_restarting_runner_stays() {
     let mut rng = SmallRng::seed_from_u64(0);
     let flags = random_flags(&mut rng);
-    let cluster = Cluster::new(9);
+    let cluster = Cluster::new(PRESENT.cluster_version);
     let mut world = World { rng, build: PRESENT, cluster, runners: Vec::new(), started: 0, flags, interval: 45 };
     let schedules_after = |world: &mut World, seconds| {
         (0..seconds).for_each(|_| world.pass_a_second(true));

@@ -28,8 +28,6 @@ pub(super) struct Request {
     pub(super) namespace: String,
     pub(super) name: String,
     pub(super) holder: String,
-    /// True if a release has the right effect on it, unlike on a heartbeat, a run or a worker.
-    pub(super) is_plain_lease: bool,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,7 @@ const fn ms(ms: u64) -> Duration {
 }
 
 fn request(id: &str, name: &str) -> Request {
-    Request { id: id.into(), namespace: "default".into(), name: name.into(), holder: "a".into(), is_plain_lease: true }
+    Request { id: id.into(), namespace: "default".into(), name: name.into(), holder: "a".into() }
 }
 
 fn due_ids(policy: &mut Policy, now: Duration) -> Vec<String> {

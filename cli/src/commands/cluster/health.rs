@@ -1,7 +1,5 @@
 //! `tenure cluster health` and `tenure cluster upgrade --check`. Their exit code is the answer, so scripts can wait for it.
 
-mod first_release;
-
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -10,7 +8,7 @@ use tenure_client::{
     v1::{Member, MemberHealth, StatusRequest, StatusResponse, member::Role},
 };
 
-use super::{WHY_NO_CLUSTER, role, settings::FINISHED_VERSION};
+use super::{WHY_NO_CLUSTER, role};
 use crate::{
     base::{
         command,
@@ -40,7 +38,6 @@ impl Report {
                 "node {node} responded, but belongs to no cluster yet: {WHY_NO_CLUSTER}"
             )));
         }
-        let status = first_release::complete(client, status).await;
         let with_health = |member: &Member| (member.clone(), member.health.clone().unwrap_or_default());
         Ok(Self { members: status.members.iter().map(with_health).collect(), status })
     }
@@ -163,7 +160,7 @@ pub(super) async fn upgrade(client: &Client, printer: Printer) -> Result<(), Fai
     let needed = report.members.iter().map(|(_, health)| health.needed_version).max().unwrap_or(0);
     let versions = match report.status.cluster_version {
         0 => "The cluster version is unknown: a member is unresponsive.".to_owned(),
-        version if needed < version && version >= FINISHED_VERSION => {
+        version if needed < version => {
             let finish = command::tenure(&["cluster", "upgrade", "--finish"], &[]);
             format!(
                 "The cluster version is {needed}, and all members support {version}. A member can run any release that \
