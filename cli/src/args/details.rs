@@ -138,8 +138,8 @@ const EXEC: &[&str] = &[
      leases. If the outer lease is lost, all nested processes are stopped.",
     "Containers: As PID 1, `tenure exec` reaps orphans and exits when its command does. All other `tenure` commands \
      also exit on SIGTERM as PID 1.",
-    "Crashes: If `tenure exec` dies, for example from `kill -9`, a watchdog process (`tenure-guard (exec watchdog)` in \
-     `ps`) kills the command and its descendants. The watchdog reports any survivors and renews the lease until they \
+    "Crashes: If `tenure exec` dies, for example from `kill -9`, a watchdog process (`tenure-watchdog` in `ps`) \
+     kills the command and its descendants. The watchdog reports any survivors and renews the lease until they \
      exit. The lease then expires within its duration. If the watchdog is killed at the same time, the kernel kills \
      only the command itself (unless it is setuid), and only the fencing token protects your resources. As PID 1 of a \
      container, `tenure exec` registers with `tenure guard` if TENURE_GUARD is set.",
@@ -175,8 +175,8 @@ const SHARDS: &[&str] = &[
 const CRON: &[&str] = &[
     "A runner needs the `get` and `acquire` permissions. Without `watch`, it polls for changes every 5 s.",
     "`--run-timeout 2h`: Sends SIGTERM to a command that runs longer. SIGKILL follows after `--kill-after`, which \
-     here defaults to `--drain` or 30 s. The run fails with exit code 124. A `--timeout` of 5m or more after the word \
-     `cron` has the same effect. A shorter `--timeout` limits only the wait for a replica.",
+     here defaults to `--drain` or 30 s. The run fails with exit code 124. `--timeout` limits only the wait for a \
+     replica.",
     "`--retries 3`: Retries a failed or timed-out run up to three times across all machines. The delay doubles from 2 \
      s up to 45 s.",
     "SIGINT, SIGTERM, SIGHUP and SIGQUIT are forwarded to the running command, and stop the runner. The run is then \

@@ -50,7 +50,7 @@ impl Cli {
         let (mut cli, matches) = read.unwrap_or_else(|error| error.exit());
         cli.global.clean();
         if let Command::Cron(args) = &mut cli.command {
-            args.take_timeout(&mut cli.global.timeout, &words);
+            args.note_timeout(cli.global.timeout, &words);
         }
         if matches!(cli.command, Command::Context(_)) {
             cli.global.forget_environment(&matches);

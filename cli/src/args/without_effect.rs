@@ -1,4 +1,4 @@
-//! Warns of flags that have no effect. They are not refused, because scripts with them work.
+//! Warns of flags that have no effect on this command or lease.
 //!
 //! **Invariant**: a warning neither delays nor fails the work of its command.
 

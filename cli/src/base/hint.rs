@@ -159,7 +159,7 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
         }
         (Error::NotApplied(_), _) if of_tls.is_some() => of_tls.unwrap_or_default(),
         (Error::NotApplied(_), _) if matches!(failure.code, Code::Unavailable | Code::DeadlineExceeded) => {
-            // After the word `cron`, a long --timeout limits each run.
+            // `cron` warns of --timeout, which looks like a limit for its runs.
             let timeout = if flags.has("--run-timeout") { "" } else { "; --timeout sets how long to try" };
             &format!(
                 "check that the cluster is up and that --endpoints or TENURE_ENDPOINTS names its replicas{timeout}"

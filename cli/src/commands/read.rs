@@ -82,9 +82,6 @@ pub(crate) struct WatchArgs {
     /// Include renewals
     #[arg(long)]
     pub(crate) renewals: bool,
-    /// Accept `-w`, which `get` and `list` have; it changes nothing here
-    #[arg(short, long, hide = true)]
-    pub(crate) watch: bool,
 }
 
 /// The spellings of the resource type in kubectl's syntax.
@@ -260,7 +257,7 @@ pub(crate) async fn list(client: &Client, printer: Printer, namespace: &str, arg
 }
 
 pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, args: WatchArgs) -> Result<(), Failed> {
-    let WatchArgs { name, scope: Scope { all_namespaces, selector }, subleases_of, after, renewals, watch: _ } = args;
+    let WatchArgs { name, scope: Scope { all_namespaces, selector }, subleases_of, after, renewals } = args;
     if name.is_some() && (all_namespaces || selector.is_some()) {
         return Err(
             Failed::Usage("NAME cannot be used with -A or -l".into()).hint("omit NAME to watch multiple leases")

@@ -14,8 +14,8 @@ use crate::base::{
 const KILL_SHARE: u32 = 5;
 const MAX_KILL_TIME: Duration = Duration::from_millis(500);
 
-/// The name under which a watchdog runs. Scripts match its first word, which was the whole name until 0.1.5.
-pub(crate) const WATCHDOG_NAME: &str = "tenure-guard (exec watchdog)";
+/// The name under which a watchdog runs.
+pub(crate) const WATCHDOG_NAME: &str = "tenure-watchdog";
 
 /// The rules that the flags give for the end of a command.
 #[derive(Clone, Copy, Debug)]

@@ -157,10 +157,9 @@ impl Watched {
                     all.track(self.exec);
                 }
                 killing = Some(self.begin_killing(killing, &new, later.is_empty().then_some(&all), places));
-                // Programs written for 0.1.5 match the words "its guard kills the work".
                 notes.say(format!(
-                    "tenure {command} is stopped or hangs, and {place} is about to expire, so its guard kills the work \
-                     (this is the exec watchdog, not `tenure guard`)"
+                    "tenure {command} is stopped or hangs, and {place} is about to expire, so its watchdog kills the \
+                     work"
                 ));
             }
             let looks = killing.as_mut().and_then(|killing| {

@@ -42,9 +42,8 @@ use crate::{
     supervise::rules::HoldArgs,
 };
 
-/// The shortest `--timeout` that limits a run. Releases took the flag as the time for an answer of the cluster, and the
-/// runs of those who wrote `--timeout 5s` must not be stopped.
-const MIN_RUN_TIMEOUT: Duration = Duration::from_secs(300);
+/// A `--timeout` of this length is surely meant for the run, and not for a request.
+const IMPLAUSIBLE_TIMEOUT: Duration = Duration::from_mins(5);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct CronArgs {
@@ -101,8 +100,9 @@ pub(crate) struct CronArgs {
     /// Print the next N scheduled times and exit; needs no cluster or command
     #[arg(long, value_parser = value_parser!(u16).range(1..=1000), allow_negative_numbers = true, value_name = "N")]
     pub(crate) next: Option<u16>,
+    /// The global `--timeout`, if the user may have mistaken it for `--run-timeout`.
     #[arg(skip)]
-    timeout_warning: Option<String>,
+    doubtful_timeout: Option<Duration>,
     #[command(flatten)]
     pub(crate) hold: HoldArgs,
     /// Command to run, with its arguments
@@ -111,20 +111,11 @@ pub(crate) struct CronArgs {
 }
 
 impl CronArgs {
-    /// Takes the global `--timeout` as the limit of a run, if it is meant so.
-    pub(crate) fn take_timeout(&mut self, timeout: &mut Option<Duration>, words: &[OsString]) {
+    /// Notes the global `--timeout` if it stands among the flags of this command, without a `--run-timeout`.
+    pub(crate) fn note_timeout(&mut self, timeout: Option<Duration>, words: &[OsString]) {
         let mut own = words.iter().skip_while(|word| *word != "cron").take_while(|word| *word != "--");
-        if self.run_timeout.is_none() && own.any(|word| word.as_encoded_bytes().starts_with(b"--timeout")) {
-            self.run_timeout = timeout.take_if(|time| *time >= MIN_RUN_TIMEOUT);
-            self.timeout_warning = Some(match self.run_timeout {
-                Some(limit) => format!(
-                    "this --timeout stops each run after {}; write --run-timeout if you mean that, or put --timeout \
-                     before the word cron to limit only the wait for the cluster",
-                    short(limit)
-                ),
-                None => "a --timeout below 5m limits only the wait for the cluster; --run-timeout limits a run".into(),
-            });
-        }
+        let is_own = own.any(|word| word.as_encoded_bytes().starts_with(b"--timeout"));
+        self.doubtful_timeout = timeout.filter(|_| is_own && self.run_timeout.is_none());
     }
 
     /// Returns the time for which TERM is kept from a command. Without `--drain-first`,
@@ -165,8 +156,13 @@ fn read_schedule(args: &CronArgs) -> Result<Timetable, Failed> {
     for warning in timetable.schedules().iter().flat_map(schedule::Schedule::warnings) {
         note(&format!("warning: {warning}"));
     }
-    if let Some(warning) = &args.timeout_warning {
-        note(&format!("warning: {warning}"));
+    if let Some(timeout) = args.doubtful_timeout {
+        let text = "--timeout limits only the wait for the cluster; --run-timeout limits a run";
+        if timeout >= IMPLAUSIBLE_TIMEOUT {
+            let hint = format!("use --run-timeout {}, or put --timeout before the word cron", short(timeout));
+            return Err(Failed::Usage(text.into()).hint(hint));
+        }
+        note(&format!("warning: {text}"));
     }
     if args.drain.is_some() && args.time_to_finish().is_none() && !args.hold.quiet {
         note(

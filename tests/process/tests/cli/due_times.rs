@@ -151,13 +151,13 @@ async fn runner_outlasts_a_group_of_its_name() -> anyhow::Result<()> {
 async fn command_gets_term_before_kill_after_and_is_repeated_if_it_stops_halfway() -> anyhow::Result<()> {
     let (cluster, (schedule, due)) = (Cluster::one("cli-due-halfway").await?, daily());
     leave_job(&cluster, &schedule, due).await?;
-    let line = "job --catch-up all --repeat-interrupted --drain 10m --kill-after 1m --timeout 2h -q";
+    let line = "job --catch-up all --repeat-interrupted --drain 10m --kill-after 1m -q";
     let script = "[ -e again ] && exit; trap 'echo saved; exit 0' TERM; echo ready; sleep 120 & wait";
     let first = runner(&cluster, &schedule, line, script, None)?;
     first.line("its start", |line| (line == "ready").then_some(())).await?;
     first.signal(Signal::TERM)?;
     let ended = first.ended().await?.exited(0)?;
-    ensure!(ended.out.contains("saved") && ended.err.contains("this --timeout stops each run after 2h"), "{ended:?}");
+    ensure!(ended.out.contains("saved"), "{ended:?}");
     fs::write(cluster.dir().join("again"), "")?;
     let second = runner(&cluster, &schedule, "job", script, None)?;
     second.says("is completed").await?;

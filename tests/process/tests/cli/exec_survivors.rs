@@ -205,7 +205,7 @@ pub(crate) async fn guard_of(tool: &Tool, but: Option<Pid>) -> anyhow::Result<Pi
     eventually(async || {
         let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", tool.pid().as_raw_nonzero()))?;
         let is_guard =
-            |pid: &&str| fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|words| words.starts_with(b"tenure-guard"));
+            |pid: &&str| fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|words| words.starts_with(b"tenure-watchdog"));
         let guard = children.split_whitespace().find(is_guard).and_then(|pid| Pid::from_raw(pid.parse().ok()?));
         guard.filter(|guard| Some(*guard) != but).with_context(|| format!("no new guard among {children}"))
     })
@@ -254,7 +254,7 @@ async fn timed_work_of_a_stopped_holder_ends_with_its_lease_and_not_before() -> 
         // A process that is killed needs the processor once more, for which it may wait on a busy machine.
         let ended = eventually_within(Duration::from_secs(2), async || has_ended(work.0)).await;
         ended.with_context(|| format!("the work of {args} has outlived its lease"))?;
-        tool.says("its guard kills the work").await?;
+        tool.says("its watchdog kills the work").await?;
         tool.signal(Signal::CONT)?;
         tool.says(&format!("default/{name} is lost")).await
     });

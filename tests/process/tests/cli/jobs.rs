@@ -29,7 +29,7 @@ async fn failed_run_is_retried_over_all_runners_and_every_view_tells() -> anyhow
         runner(
             &cluster,
             SELDOM,
-            "job --timeout 2h --retries 1 --jitter 10m --label team=a",
+            "job --run-timeout 2h --retries 1 --jitter 10m --label team=a",
             "[ -e mended ] || exit 42",
             None,
         )
@@ -77,6 +77,17 @@ async fn run_that_hangs_is_timed_out_or_cancelled() -> anyhow::Result<()> {
     free.says("--run-timeout limits a run").await?;
     stop(free).await?;
     stop(limited).await?;
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn long_timeout_is_rejected_where_it_looks_like_a_run_limit() -> anyhow::Result<()> {
+    let cluster = Cluster::one("cli-jobs-timeout").await?;
+    let rejected = tenure(&cluster, "cron job @yearly --timeout 2h -- true", 2).await?;
+    ensure!(rejected.err.contains("use --run-timeout 2h"), "{rejected:?}");
+    for line in ["--timeout 2h cron job @yearly --next 1", "cron job @yearly --timeout 2h --run-timeout 1h --next 1"] {
+        ensure!(tenure(&cluster, line, 0).await?.err.is_empty(), "{line}");
+    }
     cluster.passed()
 }
 
