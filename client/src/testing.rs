@@ -26,7 +26,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::{Client, ClientBuilder, Error, calls::lease_builder::DEFAULT_NAMESPACE};
 
 const ARGUMENTS: &str = "dev --base-port 0 --temporary --replicas 1 --json --exit-with-parent --log-level warn";
-const HOW_TO_INSTALL: &str = "install tenured 0.1.5 or later with `cargo install --locked --path server` in a checkout \
+const HOW_TO_INSTALL: &str = "install tenured with `cargo install --locked --path server` in a checkout \
                               of Tenure, or set TENURED to the path of that binary";
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The most that is read of the output of a server that is starting.

@@ -26,8 +26,6 @@ pub enum Cause {
     BrokenConnection,
     NoToken,
     NoRaftLeader,
-    /// The replica has ignored a field of the request.
-    ReplicaTooOld,
     WrongDuration,
 }
 

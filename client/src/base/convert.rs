@@ -271,7 +271,7 @@ pub(crate) fn verb(verb: Verb) -> v1::check_access_request::Verb {
     }
 }
 
-/// The way back to the generated message, for programs that have code for it.
+/// Conversions for programs that also use the generated messages.
 mod to_wire {
     use super::{EndReason, HoldInfo, LeaseInfo, LeaseState, State, SystemTime, Timestamp, v1};
 

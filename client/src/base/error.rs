@@ -253,7 +253,7 @@ impl Failure {
             None => (failure.reason.as_deref() == Some("NO_RAFT_LEADER")).then_some(Cause::NoRaftLeader),
         };
         if failure.reason.as_deref() == Some("TLS_REQUIRED") {
-            // This stands for the TLS alert of earlier replicas and of proxies. The server's advice is for grpcurl.
+            // The server's advice is for grpcurl, so this reads like the TLS alert of a proxy.
             failure.wrong_setting = true;
             failure.unsent = true;
             failure.cause = Some(Cause::ServerRequiresTls);

@@ -68,11 +68,10 @@ impl Client {
     /// cluster. Until then, only the fencing token protects your resources.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the lease does not exist, or if the cluster version is below 6. The reason is
-    /// `LEASE_IS_SHARED` if permits, read locks or shards are held: revoke those individually, as `NAME:NUMBER`. The
-    /// request is retried until the request timeout, and then fails with [`Error::NotApplied`] or
-    /// [`Error::OutcomeUnknown`]. It is sent only once if it has no token and this client lacks permission to read the
-    /// lease.
+    /// [`Error::Refused`] if the lease does not exist. The reason is `LEASE_IS_SHARED` if permits, read locks or shards
+    /// are held: revoke those individually, as `NAME:NUMBER`. The request is retried until the request timeout, and
+    /// then fails with [`Error::NotApplied`] or [`Error::OutcomeUnknown`]. It is sent only once if it has no token and
+    /// this client lacks permission to read the lease.
     pub fn revoke(&self, name: impl Into<String>) -> RevokeLease {
         let request = RevokeRequest { name: name.into(), ..RevokeRequest::default() };
         RevokeLease { raw: self.raw_calls().clone(), request }

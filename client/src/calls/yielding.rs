@@ -60,10 +60,9 @@ impl Client {
     /// makes two holders overlap. A second request can shorten the drain time, but cannot extend it.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the lease does not exist, or if the cluster version is below 7. The reason is
-    /// `NO_SUCH_WAITER` if the successor is not in the queue, and `LEASE_IS_SHARED` if permits, read locks or shards
-    /// are held. [`Error::Misuse`] if an option is invalid, or if the replica does not support the call. The request is
-    /// retried in the same way as [`Client::revoke`]. If it has a successor, see
+    /// [`Error::Refused`] if the lease does not exist. The reason is `NO_SUCH_WAITER` if the successor is not in the
+    /// queue, and `LEASE_IS_SHARED` if permits, read locks or shards are held. [`Error::Misuse`] if an option is
+    /// invalid. The request is retried in the same way as [`Client::revoke`]. If it has a successor, see
     /// [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub fn request_yield(&self, name: impl Into<String>) -> RequestYield {
         let request = YieldRequest { name: name.into(), ..YieldRequest::default() };

@@ -242,11 +242,10 @@ impl Lease {
     /// Replaces the holder data (up to 4 KiB) without changing the token. Watches receive an event if the data differs.
     /// Neither a failure nor dropping the future ends ownership.
     ///
-    /// Calls take effect in order: a delayed attempt never overwrites the data from a later call. All replicas must
-    /// support cluster version 6.
+    /// Calls take effect in order: a delayed attempt never overwrites the data from a later call.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the lease is no longer held, or if a quota or the cluster version does not allow the data.
+    /// [`Error::Refused`] if the lease is no longer held, or if a quota does not allow the data.
     /// [`Error::Misuse`] if the data is too large. [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica
     /// confirms the change within the request timeout, or before the lease is lost.
     pub async fn set_data(&self, data: impl Into<Vec<u8>>) -> Result<(), Error> {
@@ -282,8 +281,7 @@ impl Lease {
     }
 
     /// Sets the result of the work. It is sent with the completion or the release, and appears in the history, watches
-    /// and metrics. The cluster keeps the first result that it receives for a grant. Before cluster version 8, it
-    /// discards all results.
+    /// and metrics. The cluster keeps the first result that it receives for a grant.
     ///
     /// A shard that is released with a failure result is offered again after a backoff, to another worker if there is
     /// one.
@@ -324,7 +322,7 @@ impl Lease {
         let raw = self.raw.clone();
         async move {
             if report.is_some() {
-                // A failure only costs the report. Replicas before 0.1.6 do not know the call.
+                // A failure only costs the report.
                 let _ = raw.report(v1::ReportRequest { namespace, name, token, report }).await;
             }
         }
@@ -395,12 +393,11 @@ impl Lease {
     }
 
     /// Releases the lease like [`Lease::release`], and moves the waiter with this holder name to the front of the
-    /// queue. If no waiter has this name, or if the replica does not support successors, the first waiter is next as
-    /// usual.
+    /// queue. If no waiter has this name, the first waiter is next as usual.
     ///
     /// # Errors
-    /// [`Error::Misuse`] if the name is empty or too long, in which case you keep the lease. [`Error::Refused`] if the
-    /// cluster version is below 7: call [`Lease::release`] instead. Otherwise, the same errors as [`Lease::release`].
+    /// [`Error::Misuse`] if the name is empty or too long, in which case you keep the lease. Otherwise, the same
+    /// errors as [`Lease::release`].
     pub async fn release_to(&self, successor: impl Into<String>) -> Result<(), Error> {
         let successor = successor.into();
         check_successor("release", &successor)?;

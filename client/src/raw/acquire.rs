@@ -20,10 +20,7 @@ use crate::{
         error::{Conclusion, Error, Failure},
     },
     guard::registration::{Registrar, Registration},
-    raw::{
-        bid::{ignored_field, too_old},
-        client::RawClient,
-    },
+    raw::client::RawClient,
     transport::{
         retry::{Call, Effect, Retry},
         shared::{lease_service, with_timeout},
@@ -62,8 +59,6 @@ pub struct AcquireStream {
     /// The longest silence of a stream that works, if the replica sends heartbeats.
     max_silence: Option<Duration>,
     decided: bool,
-    /// The field that a grant has ignored, and the release of that grant.
-    unwanted: Option<(&'static str, JoinHandle<bool>)>,
     /// A rejection that followed an attempt in doubt, and the release which tells whether that attempt was barred.
     rejected: Option<(Box<Failure>, JoinHandle<bool>)>,
     /// Registers each request id with `tenure guard`. Raw calls have none.
@@ -104,7 +99,6 @@ impl RawClient {
             heard: begun,
             max_silence: None,
             decided: false,
-            unwanted: None,
             rejected: None,
             registrar: None,
             registration: Registration::default(),
@@ -149,9 +143,6 @@ impl AcquireStream {
     /// [`Error::NotApplied`] if no replica responds in time, [`Error::Refused`] if the queue is full, for example, and
     /// [`Error::Misuse`] if the request is invalid. After [`Error::OutcomeUnknown`], you may hold the lease: call
     /// [`AcquireStream::give_up`] to release it.
-    ///
-    /// A replica is too old if its grant does not echo the request's `share`, `priority` and `due_time`, or if it sends
-    /// a grant to a worker. The SDK releases such a grant, and returns [`Error::Refused`].
     pub async fn next(&mut self) -> Result<Option<AcquireResponse>, Error> {
         loop {
             if let Some((failure, barring)) = &mut self.rejected {
@@ -231,22 +222,13 @@ impl AcquireStream {
             if self.decided {
                 self.read_to_the_end();
                 self.finish_ungranted(&answer);
-                self.unwanted = self.release_if_unwanted(&answer);
-                if self.unwanted.is_some() {
-                    break;
-                }
             } else {
                 // A place in the queue outlives its stream, and can be granted.
                 self.retry.set_in_doubt();
             }
             return Ok(Some(answer));
         }
-        let Some((field, release)) = &mut self.unwanted else { return Ok(None) };
-        // A grant that cannot be released runs out by itself, because nobody renews it.
-        let _ = release.await;
-        let error = too_old(format!("acquire {}/{}", self.request.namespace, self.request.name), field);
-        self.unwanted = None;
-        Err(error)
+        Ok(None)
     }
 
     /// Waits for the final response, which is `granted`, `denied` or `ended`, but never `queued` or `offered`.
@@ -375,16 +357,6 @@ impl AcquireStream {
             registration.end_if_released(raw.release(request).await).is_ok_and(|it| it.outcome() == Outcome::Barred)
         };
         self.raw.transport().cleanups.spawn(release)
-    }
-
-    /// Begins to release a grant that has ignored a field of the request, and returns that field with the release.
-    fn release_if_unwanted(&self, answer: &AcquireResponse) -> Option<(&'static str, JoinHandle<bool>)> {
-        let Some(Answer::Granted(granted)) = &answer.result else { return None };
-        let lease = granted.lease.as_ref()?;
-        let field = ignored_field(&self.request, lease)?;
-        let (raw, namespace, name) = (self.raw.clone(), self.request.namespace.clone(), self.request.name.clone());
-        let request = ReleaseRequest { namespace, name, token: lease.token, ..ReleaseRequest::default() };
-        Some((field, self.raw.transport().cleanups.spawn(async move { raw.release(request).await.is_ok() })))
     }
 
     /// Reads the stream to its end in the background. A stream that is dropped earlier is reset, and servers end

@@ -1,13 +1,12 @@
 //! The options by which a request shares a lease and competes for it.
 //!
-//! **Invariant**: an option that is not set is not sent, and no program is given an answer of a replica that has
-//! ignored one.
+//! **Invariant**: an option that is not set is not sent.
 
 use std::time::{Duration, SystemTime};
 
 use tenure_proto::v1::{self, AcquireRequest};
 
-use crate::base::{cause::Cause, error::Error};
+use crate::base::error::Error;
 
 /// The longest drain time, and the longest wait before a preemption.
 const MAX_TIME: Duration = Duration::from_secs(24 * 3600);
@@ -114,40 +113,6 @@ pub(crate) fn check_successor(call: &str, successor: &str) -> Result<(), Error> 
     Ok(())
 }
 
-/// Returns the field of a request that its grant does not repeat. A replica drops fields that it does not know, and
-/// would give a reader the whole lease.
-pub(crate) fn ignored_field(request: &AcquireRequest, granted: &v1::Lease) -> Option<&'static str> {
-    let share = request.share.map(|share| v1::Share { weight: share.weight.max(1), ..share });
-    if share.is_some() && (granted.share != share || granted.number.is_none()) {
-        return Some("share");
-    }
-    if request.shards != 0 {
-        return Some("shards");
-    }
-    if request.due_time.is_some() && granted.due_time != request.due_time {
-        return Some("due_time");
-    }
-    (request.priority != 0 && granted.priority != request.priority).then_some("priority")
-}
-
-/// Checks that the answer to a request with `subleases_of` has no other leases.
-pub(crate) fn check_subleases<'a>(
-    call: &str,
-    subleases_of: &str,
-    leases: impl IntoIterator<Item = &'a v1::Lease>,
-) -> Result<(), Error> {
-    if !subleases_of.is_empty() && leases.into_iter().any(|lease| lease.number.is_none()) {
-        return Err(too_old(call.to_owned(), "subleases_of"));
-    }
-    Ok(())
-}
-
-/// Returns the error for a replica that has ignored a field.
-pub(crate) fn too_old(call: String, field: &str) -> Error {
-    Error::refused(call, format!("the replica is too old for {field}, and has ignored it; upgrade all replicas"))
-        .because(Cause::ReplicaTooOld)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -157,37 +122,5 @@ mod tests {
         let mut request = AcquireRequest::default();
         Bid::default().write_to(&mut request);
         assert_eq!(request, AcquireRequest::default());
-    }
-
-    #[test]
-    fn grant_must_repeat_the_share_with_a_number_and_the_priority() {
-        let share = |limit, weight| Some(v1::Share { limit, weight });
-        let request = AcquireRequest { share: share(8, 0), priority: -3, ..AcquireRequest::default() };
-        let judge = |share, number, priority| {
-            ignored_field(&request, &v1::Lease { share, number, priority, ..v1::Lease::default() })
-        };
-        assert_eq!(judge(share(8, 1), Some(0), -3), None);
-        assert_eq!(judge(None, None, 0), Some("share"));
-        assert_eq!(judge(share(8, 1), None, -3), Some("share"));
-        assert_eq!(judge(share(8, 2), Some(0), -3), Some("share"));
-        assert_eq!(judge(share(8, 1), Some(0), 0), Some("priority"));
-    }
-
-    #[test]
-    fn grant_must_repeat_the_due_time_and_is_none_for_a_worker() {
-        let due_time = Some((SystemTime::UNIX_EPOCH + MAX_TIME).into());
-        let run = AcquireRequest { due_time, ..AcquireRequest::default() };
-        assert_eq!(ignored_field(&run, &v1::Lease { due_time, ..v1::Lease::default() }), None);
-        assert_eq!(ignored_field(&run, &v1::Lease::default()), Some("due_time"));
-        let worker = AcquireRequest { shards: 4, ..AcquireRequest::default() };
-        assert_eq!(ignored_field(&worker, &v1::Lease::default()), Some("shards"));
-    }
-
-    #[test]
-    fn answer_about_subleases_must_have_no_other_lease() {
-        let (sublease, other) = (v1::Lease { number: Some(0), ..v1::Lease::default() }, v1::Lease::default());
-        assert!(check_subleases("list", "gpus", [&sublease]).is_ok() && check_subleases("list", "", [&other]).is_ok());
-        let error = check_subleases("list", "gpus", [&sublease, &other]).unwrap_err();
-        assert!(error.to_string().contains("too old for subleases_of"), "{error}");
     }
 }

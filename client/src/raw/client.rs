@@ -10,7 +10,6 @@ use crate::{
         bugs::bug,
         error::{Error, data_status, is_rejection},
     },
-    raw::bid::check_subleases,
     transport::{
         channel::AttemptChannel,
         retry::{Call, Effect, Released, Retry, next_message},
@@ -90,11 +89,7 @@ impl RawClient {
     /// the pages are no longer available. In that case, restart the list.
     pub async fn list(&self, request: v1::ListRequest) -> Result<v1::ListResponse, Error> {
         let call = Call::new("list", &request.namespace, "", Effect::Read);
-        let subleases_of = request.subleases_of.clone();
-        let page =
-            self.unary(call, request, async |channel, request| lease_service(channel).list(request).await).await?;
-        check_subleases("list", &subleases_of, &page.leases)?;
-        Ok(page)
+        self.unary(call, request, async |channel, request| lease_service(channel).list(request).await).await
     }
 
     /// Returns all pages of a list as one response, with the first page's revision. A watch that starts after that
@@ -182,17 +177,17 @@ impl RawClient {
     }
 
     /// Ends the requests of a process that has died. Call it only with proof that the process has exited: otherwise a
-    /// lease can have two holders. Requires cluster version 11.
+    /// lease can have two holders.
     ///
     /// # Errors
     /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirms the request within the request
-    /// timeout. [`Error::Refused`] if an item is invalid or not permitted, or if the cluster version is too old.
+    /// timeout. [`Error::Refused`] if an item is invalid or not permitted.
     pub async fn abandon(&self, request: v1::AbandonRequest) -> Result<v1::AbandonResponse, Error> {
         let call = Call::new("abandon", "", "", Effect::Idempotent);
         self.unary(call, request, async |channel, request| lease_service(channel).abandon(request).await).await
     }
 
-    /// Adds a holder's report to the history without releasing the lease. Requires replicas 0.1.6 or later.
+    /// Adds a holder's report to the history without releasing the lease.
     ///
     /// # Errors
     /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirms the request within the request
@@ -202,7 +197,7 @@ impl RawClient {
         self.unary(call, request, async |channel, request| lease_service(channel).report(request).await).await
     }
 
-    /// Explains why the holder of a lease changed. Requires replicas 0.1.6 or later.
+    /// Explains why the holder of a lease changed.
     ///
     /// # Errors
     /// The [errors common to all reads](crate#errors).
@@ -211,7 +206,7 @@ impl RawClient {
         self.unary(call, request, async |channel, request| lease_service(channel).explain(request).await).await
     }
 
-    /// Returns one page of the ownership periods that ended in a time range. Requires replicas 0.1.6 or later.
+    /// Returns one page of the ownership periods that ended in a time range.
     ///
     /// # Errors
     /// The [errors common to all reads](crate#errors).
@@ -311,8 +306,9 @@ impl RawClient {
     /// Changes the cluster's limits.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the reason `CLUSTER_VERSION_TOO_OLD` unless all members are running and support this
-    /// call. The request is never sent twice. After [`Error::OutcomeUnknown`], check [`RawClient::cluster_status`].
+    /// [`Error::Refused`] with the reason `CLUSTER_VERSION_TOO_OLD` if `finish_upgrade` is set and a member is down or
+    /// not upgraded. The request is never sent twice. After [`Error::OutcomeUnknown`], check
+    /// [`RawClient::cluster_status`].
     pub async fn set_limits(&self, request: v1::SetLimitsRequest) -> Result<v1::SetLimitsResponse, Error> {
         let call = Call::new("cluster limits", "", "", Effect::Once);
         self.unary(call, request, async |channel, request| cluster_service(channel).set_limits(request).await).await

@@ -12,7 +12,7 @@ use crate::{
         code::Code,
         error::{Error, Failure},
     },
-    raw::{bid::check_subleases, client::RawClient},
+    raw::client::RawClient,
     transport::{
         retry::{Call, Effect, Retry, next_message},
         shared::{Transport, lease_service},
@@ -131,11 +131,6 @@ impl WatchStream {
             let answer = if is_stale { Err(self.stale_failure()) } else { answer };
             match answer {
                 Ok(answer) => {
-                    let leases = answer.events.iter().filter_map(|event| event.lease.as_ref());
-                    if let Err(error) = check_subleases("watch", &self.request.subleases_of, leases) {
-                        self.stream = None;
-                        return Err(error);
-                    }
                     self.fresh = false;
                     self.heard = self.transport.clock.readings();
                     self.retry.restart(self.transport.request_timeout);

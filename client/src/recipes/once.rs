@@ -45,9 +45,8 @@ impl RawClient {
     /// Updates the stored state of a job.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if the job does not exist, or `CLUSTER_VERSION_TOO_OLD`
-    /// before cluster version 8. `RUN` and `CANCEL` are never sent twice, so a lost response causes
-    /// [`Error::OutcomeUnknown`]. For the other operator actions, see
+    /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if the job does not exist. `RUN` and `CANCEL` are never
+    /// sent twice, so a lost response causes [`Error::OutcomeUnknown`]. For the other operator actions, see
     /// [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub async fn update_job(&self, request: UpdateJobRequest) -> Result<UpdateJobResponse, Error> {
         let effect = match request.action() {
