@@ -327,7 +327,7 @@ async fn subleases(client: &Client, name: &str) -> Answer {
 }
 
 async fn cancelled(name: &str, command: &Value) -> Answer {
-    let client = Client::from_env()?;
+    let client = Client::from_env_with_credentials()?;
     let lease = acquire(&client, name, command).await?;
     for step in texts(&command["steps"]) {
         if step == "release" {

@@ -149,7 +149,6 @@
 
 mod base;
 mod calls;
-mod first_release;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -182,8 +181,6 @@ pub use calls::{
     revoke::RevokeLease,
     yielding::RequestYield,
 };
-#[doc(hidden)]
-pub use first_release::*;
 #[doc(hidden)]
 pub use guard::registry::GuardNotice;
 #[doc(hidden)]

@@ -53,17 +53,6 @@ impl Client {
         ClientBuilder::default()
     }
 
-    /// Creates a client with the default settings and the
-    /// [endpoints from the environment](ClientBuilder::endpoints_from_env). It does not connect yet.
-    ///
-    /// This client does not use TLS. To connect to a secured cluster, use [`Client::from_env_with_credentials`].
-    ///
-    /// # Errors
-    /// [`Error::Misuse`] if an endpoint is not `host:port`.
-    pub fn from_env() -> Result<Self, Error> {
-        Self::builder().endpoints_from_env().build()
-    }
-
     /// Returns the low-level client, which takes and returns the generated protobuf messages ([`v1`](crate::v1)).
     ///
     /// ```no_run
@@ -315,7 +304,7 @@ impl ClientBuilder {
     /// each new connection, on the tokio runtime that uses the connection. The channel must connect lazily and
     /// reconnect automatically. A client with this setting is never [guarded](Self::guarded). Default: direct TCP
     /// connections.
-    #[cfg_attr(not(feature = "raw"), doc(hidden), deprecated(note = "enable the feature `raw`"))]
+    #[cfg(feature = "raw")]
     pub fn dial(
         mut self,
         dial: impl Fn(&tonic::transport::Endpoint) -> tonic::transport::Channel + Send + Sync + 'static,

@@ -19,8 +19,8 @@ use crate::held::hold::Hold;
 /// Only the [fencing token](crate::Lease::token) protects your resources then.
 #[derive(Clone, Debug)]
 pub struct Cancellation {
-    pub(crate) token: CancellationToken,
-    pub(crate) hold: Weak<Hold>,
+    token: CancellationToken,
+    hold: Weak<Hold>,
 }
 
 // A panic cannot leave the signal half changed.

@@ -44,9 +44,6 @@ pub enum LostReason {
     /// The leader was asked to yield, so [`LeaderElection::run`](crate::LeaderElection::run) stopped its work and
     /// resigned.
     Yielded,
-    #[doc(hidden)]
-    #[deprecated(note = "`Leadership::proclaim` keeps its token, so this never happens")]
-    Superseded,
     /// The leader's [health check](crate::ElectionBuilder::health_check) failed, so it stopped its work and resigned.
     Unhealthy,
 }
@@ -72,8 +69,6 @@ impl fmt::Display for LostReason {
             Self::Dropped => f.write_str("its guard was dropped"),
             Self::Yielded => f.write_str("it was asked to yield, and has stepped down"),
             Self::Unhealthy => f.write_str("its health check failed, and it has stepped down"),
-            #[allow(deprecated, reason = "programs of the first release match on it")]
-            Self::Superseded => f.write_str("it was superseded"),
         }
     }
 }
