@@ -1,6 +1,6 @@
 //! The Rust application of the election matrix, whose protocol is in sdk-tests/README.md.
 //!
-//! `election-app ENDPOINTS NAME HOLDER DURATION_MS FAULT [older|released]`
+//! `election-app ENDPOINTS NAME HOLDER DURATION_MS FAULT`
 
 use std::{
     error::Error,
@@ -11,7 +11,7 @@ use std::{
 };
 
 use rustix::process::{Resource, Rlimit, setrlimit};
-use tenure_client::{Cancellation, Client, LeaderElection, LeaderState, RunError, RunOutcome, Term};
+use tenure_client::{Client, LeaderElection, LeaderState, RunError, Term};
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     time::sleep,
@@ -27,18 +27,14 @@ static STEP: LazyLock<Duration> = LazyLock::new(|| {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let [endpoints, name, holder, duration, fault, calls @ ..] = &args[..] else {
-        return Err("usage: election-app ENDPOINTS NAME HOLDER DURATION_MS FAULT [older|released]".into());
+    let [endpoints, name, holder, duration, fault] = &args[..] else {
+        return Err("usage: election-app ENDPOINTS NAME HOLDER DURATION_MS FAULT".into());
     };
-    let calls = calls.first().map(String::as_str);
     let duration = Duration::from_millis(duration.parse()?);
     let client = Client::builder().endpoints(endpoints.split(',')).credentials_from_env()?.build()?;
     let mut election = client.election(name).holder(holder);
     if duration != DEFAULT_DURATION {
         election = election.duration(duration);
-    }
-    if calls == Some("older") {
-        election = election.release_on_panic(false);
     }
     if fault == "sick" {
         let file = PathBuf::from(std::env::var("ELECTION_SICK_FILE")?);
@@ -52,7 +48,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     runtime.block_on(async {
         if fault == "observe" {
-            return Ok(observe(&app.election, calls == Some("released")).await?);
+            return Ok(observe(&app.election).await?);
         }
         let mut terminate = signal(SignalKind::terminate())?;
         if fault == "heartbeat" {
@@ -79,10 +75,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 app.client.release_all().await.expect("the cluster responds");
             }
         };
-        match calls {
-            None => app.run_until(shutdown).await?,
-            Some(_) => app.run_older(shutdown).await?,
-        }
+        app.run_until(shutdown).await?;
         app.client.settled().await;
         println!("shut down");
         Ok(())
@@ -102,16 +95,11 @@ fn print_guard_changes(election: &LeaderElection) {
     }
 }
 
-async fn observe(election: &LeaderElection, is_released: bool) -> Result<(), tenure_client::Error> {
+async fn observe(election: &LeaderElection) -> Result<(), tenure_client::Error> {
     let mut leaders = election.observe().await?;
     println!("observing");
     loop {
-        let state = if is_released {
-            leaders.next().await?.map_or(LeaderState::Vacant, LeaderState::Led)
-        } else {
-            leaders.next_state().await?
-        };
-        match state {
+        match leaders.next_state().await? {
             LeaderState::Led(leader) => println!("sees {} {}", now().as_micros(), leader.token),
             LeaderState::Vacant => println!("sees {} 0", now().as_micros()),
             LeaderState::Unknown(_) => println!("unknown {}", now().as_micros()),
@@ -127,32 +115,6 @@ struct App {
     duration: Duration,
 }
 
-/// What the work gets from `run_until` or from `run`.
-enum Lead {
-    Term(Term),
-    Older(Cancellation, u64),
-}
-
-impl Lead {
-    fn token(&self) -> u64 {
-        match self {
-            Self::Term(term) => term.token(),
-            Self::Older(_, token) => *token,
-        }
-    }
-
-    fn is_cancelled(&self) -> bool {
-        match self {
-            Self::Term(term) => term.is_cancelled(),
-            Self::Older(stop, _) => stop.is_cancelled(),
-        }
-    }
-
-    fn is_leader(&self) -> bool {
-        !self.is_cancelled() || matches!(self, Self::Term(term) if term.is_leader())
-    }
-}
-
 impl App {
     async fn run_until(&self, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
         let work = |term: Term| {
@@ -161,9 +123,9 @@ impl App {
                 if app.fault == "slow-stop" {
                     // Past the lease's deadline the task is aborted at once, so only a blocking step can stop slowly.
                     let own = term.clone();
-                    return Ok(term.spawn_blocking(move || app.stop_slowly(&Lead::Term(own))).await?);
+                    return Ok(term.spawn_blocking(move || app.stop_slowly(&own)).await?);
                 }
-                app.work(Lead::Term(term)).await;
+                app.work(term).await;
                 Ok(())
             }
         };
@@ -178,25 +140,6 @@ impl App {
             // The step has outlasted the second for which a shutdown waits, and the runtime waits for the rest.
             Err(RunError::StillRunning) if self.fault == "slow-stop" => Ok(()),
             ended => ended,
-        }
-    }
-
-    async fn run_older(&self, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
-        let mut shutdown = std::pin::pin!(shutdown);
-        loop {
-            let start = |stop, token| self.clone().work(Lead::Older(stop, token));
-            // Past the lease's deadline the work is aborted at once, so only this callback can stop slowly.
-            let stopped = || {
-                if self.fault == "slow-stop" {
-                    println!("stopping");
-                    thread::sleep(self.duration / 2);
-                }
-            };
-            match self.election.run(&mut shutdown, start, stopped, |_| ()).await {
-                Ok(RunOutcome::Cancelled) => return Ok(()),
-                Ok(_) | Err(RunError::StillRunning) => {}
-                Err(error) => return Err(error),
-            }
         }
     }
 
@@ -224,22 +167,22 @@ impl App {
         }
     }
 
-    async fn work(self, lead: Lead) {
+    async fn work(self, term: Term) {
         let fault_time = now() + Duration::from_millis(if self.fault == "full-heap" { 1000 } else { 300 });
-        while self.step(&lead) || self.fault == "stuck" {
+        while self.step(&term) || self.fault == "stuck" {
             match self.fault.as_str() {
                 "block" | "block-one" if now() > fault_time => thread::sleep(*STEP),
                 "stuck" => thread::sleep(*STEP),
-                "panic" if now() > fault_time => panic_during_step(lead.token(), self.duration / 4).await,
+                "panic" if now() > fault_time => panic_during_step(term.token(), self.duration / 4).await,
                 "full-heap" if now() > fault_time => fill_heap(),
-                "close" => long_step(lead.token(), self.duration / 5).await,
+                "close" => long_step(term.token(), self.duration / 5).await,
                 _ => sleep(*STEP).await,
             }
         }
     }
 
-    fn stop_slowly(&self, lead: &Lead) {
-        while self.step(lead) {
+    fn stop_slowly(&self, term: &Term) {
+        while self.step(term) {
             thread::sleep(*STEP);
         }
         println!("stopping");
@@ -247,12 +190,12 @@ impl App {
     }
 
     /// Works if any query says that this process leads. Tells whether to continue.
-    fn step(&self, lead: &Lead) -> bool {
+    fn step(&self, term: &Term) -> bool {
         let time = now();
-        if self.election.is_leader() || lead.is_leader() {
-            println!("working {} {}", time.as_micros(), lead.token());
+        if self.election.is_leader() || !term.is_cancelled() || term.is_leader() {
+            println!("working {} {}", time.as_micros(), term.token());
         }
-        !lead.is_cancelled()
+        !term.is_cancelled()
     }
 }
 

@@ -13,16 +13,24 @@ use std::{
 
 use serde_json::{Value, json};
 use tenure_client::{
-    Acquired, Cancellation, Client, ElectionBuilder, HoldResult, Leadership, Lease, LeaseBuilder, LeaseState,
-    RequestYield, RunError, RunOutcome, ShardGroup, Tls,
+    Acquired, Client, ElectionBuilder, HoldResult, LeaderElection, Lease, LeaseBuilder, LeaseState,
+    RequestYield, RunError, ShardGroup, Term, Tls,
 };
-use tokio::{runtime::Builder, time::timeout};
+use tokio::{runtime::Builder, sync::mpsc, task::JoinHandle, time::timeout};
+use tokio_util::sync::CancellationToken;
 
 type Answer = Result<Value, Box<dyn std::error::Error>>;
 
 enum Kept {
     Lease(Lease),
-    Leadership(Leadership),
+    Term(Leading),
+}
+
+/// A term whose work returns only when `shutdown` is cancelled.
+struct Leading {
+    term: Term,
+    shutdown: CancellationToken,
+    running: JoinHandle<Result<(), RunError>>,
 }
 
 #[derive(Default)]
@@ -60,13 +68,13 @@ impl Driver {
             "connect" => return Ok(json!({"shown": format!("{:?}", self.client.insert(connect(command)?))})),
             "acquire" => Kept::Lease(acquire(self.client()?, name, command).await?),
             "acquire_all" => return self.acquire_all(command).await,
-            "campaign" => Kept::Leadership(campaign(self.client()?, name, command).await?),
+            "campaign" => Kept::Term(campaign(self.client()?, name, command).await?),
             "lead" => return lead(self.client()?, name, command).await,
             "lead_once" => return lead_once(self.client()?, name, command).await,
             "held" => return Ok(json!({"held": self.lease(name)?.is_held()})),
-            "yielding" => return Ok(yielding(self.lease(name)?, command).await),
+            "yielding" => return self.yielding(name, command).await,
             "lost" => return Ok(lost(self.lease(name)?, command).await),
-            "release" => return release(self.lease(name)?, command).await,
+            "release" => return self.release(name, command).await,
             "set_result" => return set_result(self.lease(name)?, command),
             "results" => return results(self.client()?, name).await,
             "yield" => return request_yield(self.client()?, name, command).await,
@@ -122,6 +130,27 @@ impl Driver {
         Ok(json!({"number": number, "token": token, "ended": ended}))
     }
 
+    async fn yielding(&self, name: &str, command: &Value) -> Answer {
+        let (lease, wait) = (self.lease(name)?, duration(&command["wait_ms"]).unwrap_or_default());
+        let requested = match &self.kept[name] {
+            Kept::Lease(lease) => timeout(wait, lease.yield_requested()).await.is_ok(),
+            Kept::Term(leading) => timeout(wait, leading.term.cancelled()).await.is_ok(),
+        };
+        Ok(json!({"requested": requested, "yield_in_ms": lease.yield_in().map(|time| time.as_secs_f64() * 1000.0)}))
+    }
+
+    async fn release(&mut self, name: &str, command: &Value) -> Answer {
+        if let Some(Kept::Term(leading)) = self.kept.get_mut(name) {
+            leading.shutdown.cancel();
+            (&mut leading.running).await??;
+            return Ok(json!({}));
+        }
+        match command["successor"].as_str() {
+            Some(successor) => done(self.lease(name)?.release_to(successor).await),
+            None => done(self.lease(name)?.release().await),
+        }
+    }
+
     fn group(&mut self, name: &str) -> Result<&mut ShardGroup, &'static str> {
         self.groups.get_mut(name).ok_or("no group of this name was joined")
     }
@@ -133,7 +162,7 @@ impl Driver {
     fn lease(&self, name: &str) -> Result<&Lease, &'static str> {
         Ok(match self.kept.get(name).ok_or("no lease of this name was acquired")? {
             Kept::Lease(lease) => lease,
-            Kept::Leadership(leadership) => leadership.lease(),
+            Kept::Term(leading) => leading.term.lease(),
         })
     }
 }
@@ -255,7 +284,7 @@ async fn results(client: &Client, name: &str) -> Answer {
     Ok(json!({"failures": lease.failures, "failed": failed, "code": code, "message": message}))
 }
 
-async fn campaign(client: &Client, name: &str, command: &Value) -> Result<Leadership, Box<dyn std::error::Error>> {
+fn election(client: &Client, name: &str, command: &Value) -> Result<LeaderElection, Box<dyn std::error::Error>> {
     if let Some(option) = ["reclaim", "limit", "weight", "shared"].iter().find(|option| !command[option].is_null()) {
         return Err(format!("an election has no option {option}").into());
     }
@@ -265,52 +294,64 @@ async fn campaign(client: &Client, name: &str, command: &Value) -> Result<Leader
     builder = set(builder, command["priority"].as_i64(), ElectionBuilder::priority);
     builder = set(builder, duration(&command["preempt_after_ms"]), ElectionBuilder::preempt_after);
     builder = set(builder, duration(&command["drain_ms"]), ElectionBuilder::drain);
-    Ok(timeout(duration(&command["wait_ms"]).unwrap_or(Duration::MAX), builder.campaign()).await??)
+    Ok(builder.build()?)
+}
+
+async fn campaign(client: &Client, name: &str, command: &Value) -> Result<Leading, Box<dyn std::error::Error>> {
+    let (election, shutdown) = (election(client, name, command)?, CancellationToken::new());
+    let ((started, mut terms), signal) = (mpsc::unbounded_channel(), shutdown.clone());
+    let running = tokio::spawn(async move {
+        let work = |term| {
+            let (sent, signal) = (started.send(term), signal.clone());
+            async move {
+                signal.cancelled().await;
+                Ok(sent?)
+            }
+        };
+        election.run_until(signal.cancelled(), work).await
+    });
+    match terms.recv().await {
+        Some(term) => Ok(Leading { term, shutdown, running }),
+        None => Err(running.await?.err().ok_or("the election ended without a term")?.into()),
+    }
 }
 
 async fn lead(client: &Client, name: &str, command: &Value) -> Answer {
-    let builder = set(client.election(name), duration(&command["duration_ms"]), ElectionBuilder::duration);
-    let election = set(builder, command["holder"].as_str(), ElectionBuilder::holder).build()?;
-    let first = election.run(pending::<()>(), |stop, _| async move { stop.cancelled().await }, || {}, |_| {}).await?;
-    if matches!(first, RunOutcome::Lost(_)) {
-        election.run(pending::<()>(), |_, _| async {}, || {}, |_| {}).await?;
-    }
+    let (mut is_first, fails) = (true, command["fail"] == true);
+    let work = |term: Term| {
+        let waits = std::mem::take(&mut is_first);
+        async move {
+            if waits {
+                term.cancelled().await;
+            }
+            if waits && fails { Err("the work fails, as the command asks".into()) } else { Ok(()) }
+        }
+    };
+    let election = election(client, name, command)?;
+    election.run_until(pending(), work).await?;
     Ok(json!({}))
 }
 
 async fn lead_once(client: &Client, name: &str, command: &Value) -> Answer {
-    let election = set(client.election(name), duration(&command["duration_ms"]), ElectionBuilder::duration).build()?;
-    let (fails, waits) = (command["fail"] == true, command["until_stopped"] == true);
-    let work = move |stop: Cancellation, _token: u64| async move {
-        if waits {
-            stop.cancelled().await;
-        }
-        if fails {
-            std::panic::resume_unwind(Box::new("the work fails, as the command asks"));
+    let (shutdown, waits) = (CancellationToken::new(), command["until_stopped"] == true);
+    let work = |term: Term| {
+        let shutdown = shutdown.clone();
+        async move {
+            if waits {
+                term.cancelled().await;
+            }
+            shutdown.cancel();
+            Ok(())
         }
     };
-    match election.run(pending::<()>(), work, || {}, |_| {}).await {
-        Ok(_) | Err(RunError::Panicked(_)) => Ok(json!({})),
-        Err(error) => Err(error.into()),
-    }
-}
-
-async fn yielding(lease: &Lease, command: &Value) -> Value {
-    let requested = timeout(duration(&command["wait_ms"]).unwrap_or_default(), lease.yield_requested()).await.is_ok();
-    json!({"requested": requested, "yield_in_ms": lease.yield_in().map(|time| time.as_secs_f64() * 1000.0)})
+    let election = election(client, name, command)?;
+    election.run_until(shutdown.cancelled(), work).await?;
+    Ok(json!({}))
 }
 
 async fn lost(lease: &Lease, command: &Value) -> Value {
     let reason = timeout(duration(&command["wait_ms"]).unwrap_or_default(), lease.lost()).await.ok();
     json!({"lost": reason.is_some(), "reason": reason.map(|reason| reason.to_string())})
-}
-
-async fn release(lease: &Lease, command: &Value) -> Answer {
-    match command["successor"].as_str() {
-        Some(successor) => lease.release_to(successor).await?,
-        None => lease.release().await?,
-    }
-    Ok(json!({}))
 }
 
 async fn request_yield(client: &Client, name: &str, command: &Value) -> Answer {

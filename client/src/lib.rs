@@ -81,7 +81,8 @@
 //! # async fn write_report(token: u64) {}
 //! ```
 //!
-//! [`LeaderElection::observe`] watches for leader changes. [`testing::TestServer`] starts a real server for your tests.
+//! [`ElectionBuilder::on_stopped`] and [`ElectionBuilder::on_new_leader`] add callbacks. [`LeaderElection::observe`]
+//! watches for leader changes without campaigning. [`testing::TestServer`] starts a real server for your tests.
 //!
 //! # Heartbeats
 //! [`Client::heartbeat`] reports that a node is alive, and [`Client::nodes`] provides a live view of all nodes:
@@ -197,13 +198,13 @@ pub use recipes::{
     fencing::{FencedError, FencedWriter},
     heartbeat::{Heartbeat, HeartbeatBuilder, HeartbeatStatus},
     leader_watch::{Leader, LeaderState, LeaderWatch},
-    leadership::{Leadership, Term},
     lease_set::{LeaseSetAttempt, SetStep},
     nodes::{NODES_NAMESPACE, Node, NodeChange, NodeChanges, NodeCondition, Nodes, NodesBuilder, NodesView},
     once::{RunAttempt, RunStep},
     safe_name::safe_name,
     shard_group::ShardGroup,
-    supervisor::{RunError, RunOutcome, WorkResult},
+    supervisor::{RunError, WorkResult},
+    term::Term,
 };
 pub use transport::{silence::Silence, tls::Tls};
 

@@ -5,9 +5,9 @@
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let server = tenure_client::testing::TestServer::start()?;
-//! let leadership = server.client().election("main").campaign().await?;
+//! let lease = server.client().lease("main").acquire().await?;
 //! server.revoke("main").await?;
-//! leadership.lost().await;
+//! lease.lost().await;
 //! # Ok(())
 //! # }
 //! ```

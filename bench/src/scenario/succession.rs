@@ -16,8 +16,9 @@
 use std::{rc::Rc, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use tenure_client::{Client, Leadership};
+use tenure_client::Client;
 use tenure_text::errln;
+use tenure_users::{Leading, lead};
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -155,7 +156,7 @@ enum Outcome {
 
 /// A candidate whose campaign has returned.
 enum Leader {
-    Tenure(Box<Leadership>),
+    Tenure(Leading),
     Etcd(Candidate),
 }
 
@@ -268,8 +269,8 @@ impl Setup {
         let mut campaigns = Campaigns::new();
         for rank in 0..CANDIDATES {
             let election = client(&user(number * CANDIDATES + rank))?.election(name);
-            let campaign = election.namespace(NAMESPACE).duration(self.settings.lease).campaign();
-            campaigns.spawn_local(async move { Ok(Leader::Tenure(Box::new(campaign.await?))) });
+            let campaign = lead(election.namespace(NAMESPACE).duration(self.settings.lease).build()?);
+            campaigns.spawn_local(async move { Ok(Leader::Tenure(campaign.await?)) });
         }
         let observer = client("bench")?;
         while !observer.get(name).namespace(NAMESPACE).await.is_ok_and(|info| info.waiters as usize == CANDIDATES - 1) {

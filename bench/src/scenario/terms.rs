@@ -7,9 +7,9 @@ use std::{cell::Cell, rc::Rc, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum;
-use tenure_client::{Client, LeaderElection, Leadership, Tls};
+use tenure_client::{Client, LeaderElection, Term, Tls, WorkResult};
 use tenure_text::errln;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{sync::mpsc, task::JoinSet, time::sleep};
 
 use super::holders::{NO_SOURCE_LIMIT, user};
 use crate::{
@@ -71,7 +71,11 @@ impl Terms {
         let clients = self.connect(cluster)?;
         for (number, client) in clients.iter().enumerate() {
             let election = client.election(user(number)).namespace(NAMESPACE).duration(self.lease).build()?;
-            leaders.spawn_local(lead(election.campaign().await?, election, Rc::clone(&lost)));
+            leaders.spawn_local(lead(election.clone(), Rc::clone(&lost)));
+            while election.status().terms == 0 {
+                sleep(Duration::from_millis(1)).await;
+                leaders.try_join_next().transpose()?.transpose()?;
+            }
         }
         let used = usage::cpu_of_all(&cluster.pids())?;
         sleep(STEADY_TIME).await;
@@ -157,14 +161,25 @@ impl Terms {
 }
 
 /// Leads for ever, and counts the terms that end.
-async fn lead(mut leadership: Leadership, election: LeaderElection, lost: Rc<Cell<u32>>) -> anyhow::Result<()> {
-    loop {
-        let reason = leadership.lost().await;
-        lost.set(lost.get() + 1);
-        if lost.get() <= MAX_REASONS {
-            errln!("  {} has lost its term: {reason}", election.holder());
+async fn lead(election: LeaderElection, lost: Rc<Cell<u32>>) -> anyhow::Result<()> {
+    let (started, mut terms) = mpsc::unbounded_channel();
+    let work = |term: Term| {
+        let started = started.clone();
+        async move {
+            started.send(term.clone())?;
+            term.cancelled().await;
+            WorkResult::Ok(())
         }
-        drop(leadership);
-        leadership = election.campaign().await?;
-    }
+    };
+    // This never completes, so there is no shutdown.
+    let count = async {
+        while let Some(term) = terms.recv().await {
+            let reason = term.lease().lost().await;
+            lost.set(lost.get() + 1);
+            if lost.get() <= MAX_REASONS {
+                errln!("  {} has lost its term: {reason}", election.holder());
+            }
+        }
+    };
+    Ok(election.run_until(count, work).await?)
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use hdrhistogram::Histogram;
-use tenure_client::{Client, Leadership};
+use tenure_client::Client;
+use tenure_users::{Leading, lead};
 use tokio::{
     sync::{mpsc, oneshot},
     task::{JoinHandle, JoinSet},
@@ -25,7 +26,7 @@ const NAMESPACE: &str = "tenure-bench";
 
 /// A new elected leader: its leadership, the time of its election, and a sender that makes the candidate campaign
 /// again.
-type Elected = (Leadership, Moment, oneshot::Sender<()>);
+type Elected = (Leading, Moment, oneshot::Sender<()>);
 
 /// A set of candidates that lead one after the other until it is dropped.
 struct Candidates {
@@ -43,7 +44,7 @@ impl Candidates {
             let tx = tx.clone();
             tasks.push(tokio::spawn(async move {
                 loop {
-                    let leadership = election.campaign().await?;
+                    let leadership = lead(election.clone()).await?;
                     let since = clock::now();
                     let (over, done) = oneshot::channel();
                     if tx.send((leadership, since, over)).is_err() || done.await.is_err() {
@@ -69,7 +70,7 @@ impl Drop for Candidates {
     }
 }
 
-/// Measures the time from the call of `resign` until the next candidate leads, including its claim of the lease.
+/// Measures the time from the shutdown of a leader until the next candidate leads, including its claim of the lease.
 pub(crate) async fn handovers(endpoints: &[String], waiters: usize, rounds: usize) -> anyhow::Result<Figure> {
     let mut candidates =
         Candidates::start(endpoints, &format!("handover-{waiters}"), Duration::from_secs(15), waiters + 1)?;
@@ -79,10 +80,10 @@ pub(crate) async fn handovers(endpoints: &[String], waiters: usize, rounds: usiz
     for _ in 0..rounds {
         let (leadership, _, over) = leading;
         let begun = clock::now();
-        let resigning = tokio::spawn(async move { (leadership.resign().await, leadership) });
+        let resigning = tokio::spawn(leadership.resign());
         leading = candidates.next().await?;
         latency.record(nanos(begun.until(leading.1))?)?;
-        resigning.await?.0?;
+        resigning.await??;
         ensure!(leading.0.is_leader(), "a candidate was elected but does not lead");
         over.send(()).ok();
         // Gives the former leader the time to join the queue again.

@@ -112,7 +112,7 @@ fn end_of(token: u64, holds: &[v1::Hold]) -> Option<Timestamp> {
 }
 
 /// Finds the times at which nodes have left, if the output shows them. A watch does not have them, so this reads
-/// those leases, many at a time. A stale read is enough: the replica that showed a node as Left has that change already.
+/// those leases, many at a time. A stale read is enough: the replica that showed a node as Left has that change.
 async fn add_times_of_leaving(client: &Client, printer: Printer, nodes: &mut [Seen]) {
     if matches!(printer.output, Some(Output::Name)) {
         return;

@@ -22,12 +22,12 @@ const WORK_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Client {
     /// Releases everything that this client and its clones hold. It [closes](crate::ShardGroup::close) their shard
-    /// groups, releases their leases, leaderships and heartbeats, and then waits as [`Client::settled`] does. Call it
-    /// before your application exits, once the work under the leases has stopped.
+    /// groups, releases their leases and heartbeats, and then waits as [`Client::settled`] does. Call it before your
+    /// application exits, once the work under the leases has stopped.
     ///
-    /// It cancels the work of [`run_until`](crate::LeaderElection::run_until) and [`run`](crate::LeaderElection::run),
-    /// and releases that lease once the work has returned. If the work takes longer than its stop time (at least 5 s),
-    /// the lease is left to expire. `run_until` campaigns again afterwards, so shut it down first.
+    /// It cancels the work of [`run_until`](crate::LeaderElection::run_until), and releases that lease once the work
+    /// has returned. If the work takes longer than its stop time (at least 5 s), the lease is left to expire.
+    /// `run_until` campaigns again afterwards, so shut it down first.
     ///
     /// Releases that have started continue if you drop the future. Attempts that are still waiting for a lease are not
     /// cancelled, so drop them first. You can use the client afterwards.

@@ -48,7 +48,7 @@ const MAX_REPORT_WAIT: Duration = Duration::from_millis(500);
 ///   renewals, so waiters must wait for the lease to expire. The same applies to a panic, unless you set
 ///   [`release_on_panic`](crate::LeaseBuilder::release_on_panic).
 /// - Also release the lease after a loss, once your work has stopped. Leases do not expire during a cluster outage, so
-///   the next holder would otherwise have to wait. If you drop a lost leadership, run or shard, the SDK releases it
+///   the next holder would otherwise have to wait. If you drop a lost run or shard, the SDK releases it
 ///   after its deadline.
 #[derive(Debug)]
 #[must_use = "dropping the handle stops the renewals"]
@@ -501,7 +501,8 @@ impl Drop for UnfinishedRelease {
 fn release_of(hold: &Hold) -> ReleaseRequest {
     let (namespace, name) = (hold.namespace.clone(), hold.name.clone());
     let result = hold.result().map(convert::wire_result);
-    ReleaseRequest { namespace, name, token: hold.token, result, report: hold.report(), ..ReleaseRequest::default() }
+    let (token, report, successor) = (hold.token, hold.report(), hold.successor());
+    ReleaseRequest { namespace, name, token, result, report, successor, ..ReleaseRequest::default() }
 }
 
 /// The number of releases that are under way at a time. A replica limits the calls of one connection.

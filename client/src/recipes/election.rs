@@ -1,6 +1,6 @@
 //! Leader election: one of many processes leads, and the others wait in the queue of the cluster.
 //!
-//! **Invariant**: a leadership always has a live token and a deadline, and work under it is told to stop before that
+//! **Invariant**: a term always has a live token and a deadline, and work under it is told to stop before that
 //! deadline.
 
 use std::{sync::Arc, time::Duration};
@@ -18,28 +18,25 @@ use crate::{
         lease_builder::{DEFAULT_NAMESPACE, LeaseBuilder},
     },
     guard::registry::Registry,
-    held::attempt::Step,
+    held::{attempt::Step, lease::Lease},
     raw::bid::Bid,
     recipes::{
         candidate_health::{CheckFunction, HealthCheck},
-        election_status::{ElectionState, ElectionStatus, StuckLeader, Tracker},
+        election_callbacks::Callbacks,
+        election_status::{ElectionState, ElectionStatus, RunningWork, StuckLeader, Tracker},
         leader_watch::{Leader, LeaderWatch},
-        leadership::Leadership,
     },
 };
 
 const DEFAULT_DURATION: Duration = Duration::from_secs(15);
 /// The factor by which the renew deadline must exceed the retry period, so that one slow renewal does not end the
-/// leadership. It is that of client-go.
+/// term. It is that of client-go.
 const RETRY_FACTOR: f64 = 1.2;
-/// The time for which `campaign` and `run` wait for rejected credentials to be replaced. Kubernetes needs up to about
-/// 90 s to update a mounted secret.
-pub(super) const CREDENTIAL_WAIT: Duration = Duration::from_secs(120);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The settings of a candidate, created by [`Client::election`]. The defaults match client-go.
 #[derive(Clone, Debug)]
-#[must_use = "nothing happens until you call `campaign` or `build`"]
+#[must_use = "nothing happens until you call `build`"]
 pub struct ElectionBuilder {
     client: Client,
     namespace: String,
@@ -50,7 +47,7 @@ pub struct ElectionBuilder {
     renew_deadline: Option<Duration>,
     retry_period: Option<Duration>,
     bid: Bid,
-    release_on_panic: Option<bool>,
+    callbacks: Callbacks,
     check: Option<CheckFunction>,
     check_interval: Duration,
     check_timeout: Option<Duration>,
@@ -62,8 +59,8 @@ impl Client {
     /// Returns a builder for a candidate in the election with this name. An election is a lease with the same name,
     /// whose holder is the leader. If a campaign creates the lease, it adds the label `tenure.dev/kind=election`.
     ///
-    /// Finish with [`campaign`](ElectionBuilder::campaign) to wait until this process is the leader. Or finish with
-    /// [`build`](ElectionBuilder::build) to campaign repeatedly, run callbacks or observe the election.
+    /// Finish with [`build`](ElectionBuilder::build). Then call [`run_until`](LeaderElection::run_until) to campaign,
+    /// or [`observe`](LeaderElection::observe) to follow the leader.
     pub fn election(&self, name: impl Into<String>) -> ElectionBuilder {
         ElectionBuilder {
             client: self.clone(),
@@ -75,7 +72,7 @@ impl Client {
             renew_deadline: None,
             retry_period: None,
             bid: Bid::default(),
-            release_on_panic: None,
+            callbacks: Callbacks::default(),
             check: None,
             check_interval: SECOND,
             check_timeout: None,
@@ -112,11 +109,15 @@ impl ElectionBuilder {
         /// Agrees to yield to a candidate with a higher priority, and sets how long this candidate needs to step down.
         /// Default: it yields only on [`Client::request_yield`].
         drain(time: Duration) => bid.drain = Some(time);
-        /// Sets whether the lease is released after the work panics or is aborted. Threads and tasks that the work
-        /// started may then overlap with the next leader. If `false`, the lease is left to expire, which gives them
-        /// time to stop. After a revocation, the work also gets that time before it is aborted. Default: `true` for
-        /// [`LeaderElection::run`], and `false` for [`LeaderElection::run_until`].
-        release_on_panic(release: bool) => release_on_panic = Some(release);
+        /// Sets a function that is called once after each term of this candidate, also before
+        /// [`RunError::StillRunning`](crate::RunError::StillRunning) is returned. The next campaign waits for it, but
+        /// only for the time that work has to stop (5 s). It runs on a blocking thread, and a panic is only logged.
+        on_stopped(callback: impl Fn() + Send + Sync + 'static) => callbacks.on_stopped = Some(Arc::new(callback));
+        /// Sets a function that is called for each new leader while [`LeaderElection::run_until`] runs, including this
+        /// candidate. It can miss a very short term. The calls run one at a time on a blocking thread, so they delay
+        /// neither the campaign nor the work. A panic is only logged.
+        on_new_leader(callback: impl Fn(&Leader) + Send + Sync + 'static) =>
+            callbacks.on_new_leader = Some(Arc::new(callback));
         /// Sets the time from the end of one [health check](Self::health_check) to the start of the next. Default: 1 s.
         health_check_interval(interval: Duration) => check_interval = interval;
         /// Sets the timeout after which a health check counts as failed. Default: a third of the duration, and at least
@@ -133,23 +134,12 @@ impl ElectionBuilder {
 
     /// Lets this candidate lead only while `check` returns `Ok`. An unhealthy leader cancels its work and resigns, and
     /// an unhealthy standby does not campaign. A check that panics or times out counts as failed. Default: no check.
-    ///
-    /// This requires [`LeaderElection::run_until`] or [`LeaderElection::run`], because `campaign` cannot stop your
-    /// work.
     pub fn health_check<Check>(mut self, check: impl Fn() -> Check + Send + Sync + 'static) -> Self
     where
         Check: Future<Output = Result<(), Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
     {
         self.check = Some(CheckFunction::new(check));
         self
-    }
-
-    /// Waits until this process is the leader. Dropping the future withdraws the candidate.
-    ///
-    /// # Errors
-    /// The same errors as [`ElectionBuilder::build`] and [`LeaderElection::campaign`].
-    pub async fn campaign(self) -> Result<Leadership, Error> {
-        self.build()?.campaign().await
     }
 
     /// Validates the settings and creates the candidate. It sends no requests.
@@ -191,7 +181,7 @@ impl ElectionBuilder {
             failures: self.check_failures,
         });
         let holder = self.holder.unwrap_or_else(|| self.client.unique_holder());
-        let Self { client, namespace, name, data, duration, bid, release_on_panic, guarded, .. } = self;
+        let Self { client, namespace, name, data, duration, bid, callbacks, guarded, .. } = self;
         Ok(LeaderElection {
             client,
             namespace,
@@ -202,7 +192,7 @@ impl ElectionBuilder {
             renew_deadline,
             retry_period,
             bid,
-            release_on_panic,
+            callbacks,
             health_check,
             guarded,
             tracker: Arc::default(),
@@ -223,10 +213,16 @@ pub struct LeaderElection {
     pub(super) renew_deadline: Duration,
     pub(super) retry_period: Duration,
     bid: Bid,
-    pub(super) release_on_panic: Option<bool>,
+    pub(super) callbacks: Callbacks,
     pub(super) health_check: Option<HealthCheck>,
     guarded: bool,
     pub(super) tracker: Arc<Tracker>,
+}
+
+/// The lease of a candidate that has just been elected.
+pub(super) struct Elected {
+    pub(super) lease: Lease,
+    pub(super) running: Arc<RunningWork>,
 }
 
 impl LeaderElection {
@@ -236,24 +232,21 @@ impl LeaderElection {
         &self.holder
     }
 
-    /// Waits in the cluster's queue until this process is the leader. The candidate does not poll: the change that ends
-    /// the previous leadership also grants it the lease. If its replica fails, the candidate keeps its queue position
-    /// and continues on another replica. While no replica responds, it logs warnings and keeps retrying.
-    ///
-    /// Dropping the future withdraws the candidate.
+    /// Waits until this process is elected, for `tenure elect`, which supervises its own terms. It ignores the health
+    /// check and the callbacks, and retries rejected credentials for two minutes.
     ///
     /// # Errors
-    /// [`Error::Misuse`], and [`Error::Refused`] for a permanent problem such as a full namespace. If the cluster
-    /// rejects credentials that it accepted earlier, the SDK retries for two minutes in case their replacement is late.
-    pub async fn campaign(&self) -> Result<Leadership, Error> {
-        if self.health_check.is_some() {
-            return Err(Error::misuse("election", "campaign does not support a health check: call run_until instead"));
-        }
-        self.wait_until_elected(CREDENTIAL_WAIT).await
+    /// The errors of [`RunError::Campaign`](crate::RunError::Campaign).
+    #[doc(hidden)]
+    pub async fn acquire_unsupervised(&self) -> Result<Lease, Error> {
+        // Kubernetes needs up to about 90 s to update a mounted secret.
+        let elected = self.wait_until_elected(Duration::from_mins(2)).await?;
+        Ok(elected.lease.releasing_after_loss(true))
     }
 
     /// Campaigns. Once the cluster has accepted this candidate, rejected credentials are retried for `credential_wait`.
-    pub(super) async fn wait_until_elected(&self, credential_wait: Duration) -> Result<Leadership, Error> {
+    /// Dropping the future withdraws the candidate.
+    pub(super) async fn wait_until_elected(&self, credential_wait: Duration) -> Result<Elected, Error> {
         let mut attempt = self.lease().wait_forever().begin()?;
         let campaign = self.tracker.begin_campaign();
         let clock = &self.client.transport().clock;
@@ -268,7 +261,7 @@ impl LeaderElection {
             match step {
                 Ok(Step::Held(lease)) => {
                     let running = campaign.elected(lease.hold());
-                    return Ok(Leadership { lease: lease.releasing_after_loss(true), running });
+                    return Ok(Elected { lease, running });
                 }
                 Ok(Step::Queued { position, .. }) => {
                     tracing::debug!(target: "tenure_client::election", election = self.name, position, "in the queue")
@@ -332,7 +325,7 @@ impl LeaderElection {
     }
 
     /// Returns whether this candidate is the leader. It reads the clock and sends no request, so it has the same limits
-    /// as [`Leadership::is_leader`].
+    /// as [`Term::is_leader`](crate::Term::is_leader).
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.tracker.status(false).state == ElectionState::Leading
@@ -350,8 +343,7 @@ impl LeaderElection {
     ///
     /// # Errors
     /// [`StuckLeader`] if work is still running more than `tolerance` after its lease expired, or after
-    /// [`RunError::StillRunning`](crate::RunError::StillRunning). If you use [`campaign`](Self::campaign), the work
-    /// counts as running until you resign or drop the [`Leadership`].
+    /// [`RunError::StillRunning`](crate::RunError::StillRunning).
     pub fn check_health(&self, tolerance: Duration) -> Result<(), StuckLeader> {
         self.tracker.check_health(tolerance)
     }

@@ -72,8 +72,8 @@ pub(super) struct RunningWork {
 
 impl RunningWork {
     /// Makes [`Client::release_all`](crate::Client::release_all) wait for this work.
-    pub(super) fn begin_callback(&self, release_on_panic: bool) {
-        self.may_release.store(release_on_panic, Ordering::Relaxed);
+    pub(super) fn begin_callback(&self) {
+        self.may_release.store(false, Ordering::Relaxed);
         self.hold.set_callback(Callback::Running);
     }
 

@@ -67,7 +67,7 @@ impl LeaderWatch {
     }
 
     /// Returns the current leader on the first call, and then each change. `None` means that there is no leader. Tokens
-    /// never decrease, and the same token is returned again only with [new data](crate::Leadership::proclaim). A change
+    /// never decrease, and the same token is returned again only with [new data](crate::Term::proclaim). A change
     /// that was reverted while the watch was disconnected may be skipped. This method is cancel safe: dropping the
     /// future loses nothing.
     ///

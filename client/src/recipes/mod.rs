@@ -2,16 +2,17 @@
 
 mod candidate_health;
 pub(crate) mod election;
-pub(crate) mod election_run;
+mod election_callbacks;
+mod election_run;
 pub(crate) mod election_status;
 pub(crate) mod fencing;
 pub(crate) mod heartbeat;
 pub(crate) mod leader_watch;
-pub(crate) mod leadership;
 pub(crate) mod lease_set;
 pub(crate) mod nodes;
 pub(crate) mod once;
 pub(crate) mod safe_name;
 pub(crate) mod shard_group;
 pub(crate) mod supervisor;
+pub(crate) mod term;
 mod term_policy;

@@ -19,9 +19,9 @@ use crate::{
     held::{cancellation::Cancellation, hold::LostReason, lease::Lease, report::StopCause},
     recipes::{
         candidate_health::CandidateHealth,
-        election::LeaderElection,
+        election::{Elected, LeaderElection},
         election_status::RunningWork,
-        leadership::{Leadership, Term},
+        term::Term,
         term_policy::{Action, Event, Reason, Settings, TermPolicy, Then, WorkEnd},
     },
 };
@@ -29,18 +29,11 @@ use crate::{
 /// The result that the work of [`LeaderElection::run_until`] returns. The `?` operator converts most errors to it.
 pub type WorkResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
-/// Supervises the terms of one call of `run` or `run_until`.
+/// Supervises the terms of one call of `run_until`.
 pub(super) struct Supervisor<'a, F> {
     pub(super) election: &'a LeaderElection,
     pub(super) shutdown: Shutdown<F>,
     pub(super) health: CandidateHealth,
-    pub(super) release_on_panic: bool,
-}
-
-/// The way in which a term has ended.
-pub(super) struct TermEnd {
-    pub(super) outcome: RunOutcome,
-    pub(super) campaigns_again: bool,
 }
 
 /// The policy's last decision about a term, and the error that goes with it.
@@ -52,30 +45,35 @@ struct Decision {
 }
 
 impl<F: Future<Output = ()>> Supervisor<'_, F> {
-    /// Runs the work of one term, and then ends the term. `observer` completes only if its callback panics.
+    /// Runs the work of one term, ends the term, and returns what follows it.
     pub(super) async fn run_term<Work>(
         &mut self,
-        leadership: Leadership,
+        Elected { lease, running }: Elected,
         start: impl FnOnce(Term) -> Work,
-        observer: impl Future<Output = RunError>,
-    ) -> Result<TermEnd, RunError>
+    ) -> Result<Then, RunError>
     where
         Work: Future<Output = WorkResult> + Send + 'static,
     {
-        let Leadership { lease, running } = leadership;
-        let mut guard = TermGuard { lease: Arc::new(lease.releasing_after_loss(false)), releases_after_loss: true };
+        let mut guard = TermGuard { lease: Arc::new(lease), releases_after_loss: true };
         let lease = &guard.lease;
-        let mut work = WorkTask::spawn(lease, running, start, self.release_on_panic);
-        let decision = self.supervise(lease, &mut work, observer).await;
+        let mut work = WorkTask::spawn(lease, running, start);
+        let decision = self.supervise(lease, &mut work).await;
         // A blocking step that the work has not awaited must stop too.
         drop(work);
-        let outcome = match decision.reason {
-            None => RunOutcome::WorkEnded,
-            Some(Reason::Shutdown) => RunOutcome::Cancelled,
-            Some(Reason::Yield) => RunOutcome::Lost(LostReason::Yielded),
-            Some(Reason::Unhealthy) => RunOutcome::Lost(LostReason::Unhealthy),
-            Some(Reason::Lost) => RunOutcome::Lost(lease.lost().await),
+        let reason = match decision.reason {
+            None | Some(Reason::Shutdown) => None,
+            Some(Reason::Yield) => Some("it was asked to yield".to_owned()),
+            Some(Reason::Unhealthy) => Some("its health check failed".to_owned()),
+            Some(Reason::Lost) => Some(lease.lost().await.to_string()),
         };
+        if let Some(reason) = reason {
+            tracing::warn!(
+                target: "tenure_client::election",
+                election = self.election.name,
+                %reason,
+                "no longer the leader"
+            );
+        }
         match &decision.error {
             Some(RunError::Panicked(_)) if lease.is_held() => lease.set_result(HoldResult::failure(0, "panic")),
             // The text of the error may contain secrets.
@@ -90,19 +88,17 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
         } else {
             lease.report_without_release().await;
         }
-        decision.error.map_or(Ok(TermEnd { outcome, campaigns_again: decision.then == Then::Campaign }), Err)
+        decision.error.map_or(Ok(decision.then), Err)
     }
 
     async fn supervise(
         &mut self,
         lease: &Lease,
         work: &mut WorkTask,
-        observer: impl Future<Output = RunError>,
     ) -> Decision {
         let election = self.election;
         let stop_time = election.duration - election.renew_deadline;
-        let release_on_panic = self.release_on_panic;
-        let mut policy = TermPolicy::new(Settings { duration: election.duration, stop_time, release_on_panic });
+        let mut policy = TermPolicy::new(Settings { duration: election.duration, stop_time });
         let clock = &election.client.transport().clock;
         let start = clock.readings();
         let elapsed = || clock.readings().elapsed_max(start);
@@ -111,8 +107,6 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
         let mut shutdown = pin!(once(self.shutdown.requested()));
         let mut unhealthy = pin!(once(self.health.must_step_down()));
         let mut yield_request = pin!(once(lease.yield_requested()));
-        let mut callback = pin!(once(observer));
-        let mut callback_panic = None;
         let mut work_error = None;
         let mut now = Duration::ZERO;
         loop {
@@ -124,10 +118,6 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
                 () = &mut shutdown => Event::Shutdown,
                 () = &mut unhealthy => Event::Unhealthy,
                 () = &mut yield_request => Event::Yield,
-                panicked = &mut callback => {
-                    callback_panic = Some(panicked);
-                    Event::Shutdown
-                }
                 joined = &mut work.task => {
                     // The lease may have been lost since the first branch was polled.
                     if let Some(reason) = lease.lost_reason() {
@@ -152,10 +142,10 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
                     if matches!(event, Event::Ended { result: WorkEnd::Ok, clean: true }) && work.has_returned {
                         lease.note_success();
                     }
-                    if let Some(cause) = stop_cause(policy.reason(), callback_panic.is_some(), event) {
+                    if let Some(cause) = stop_cause(policy.reason(), event) {
                         lease.set_stop_cause(cause);
                     }
-                    let error = final_error(election, then, work_error).or(callback_panic);
+                    let error = final_error(election, then, work_error);
                     return Decision { release, then, reason: policy.reason(), error };
                 }
             }
@@ -185,11 +175,9 @@ fn loss_event(lease: &Lease, reason: &LostReason) -> Event {
 }
 
 /// Returns why a term ended with this event, or `None` after a loss, which the lease itself explains.
-fn stop_cause(reason: Option<Reason>, has_callback_panicked: bool, last: Event) -> Option<StopCause> {
+fn stop_cause(reason: Option<Reason>, last: Event) -> Option<StopCause> {
     Some(match (reason, last) {
         (Some(Reason::Lost), _) => return None,
-        // The policy treats the panic of a callback as a shutdown.
-        _ if has_callback_panicked => StopCause::Failed("panic".into()),
         (Some(Reason::Shutdown), _) => StopCause::Shutdown,
         (Some(Reason::Unhealthy), _) => StopCause::Unhealthy,
         (Some(Reason::Yield), _) => StopCause::Yielded,
@@ -205,7 +193,12 @@ fn final_error(election: &LeaderElection, then: Then, work_error: Option<RunErro
         (Then::StillRunning, _) => Some(RunError::StillRunning),
         (Then::Fail, error) => error,
         (Then::Campaign | Then::Return, Some(error)) => {
-            tracing::warn!(target: "tenure_client::election", election = election.name, %error, "the cancelled work failed");
+            tracing::warn!(
+                target: "tenure_client::election",
+                election = election.name,
+                %error,
+                "the cancelled work failed"
+            );
             None
         }
         (Then::Campaign | Then::Return, None) => None,
@@ -237,10 +230,6 @@ impl<F: Future<Output = ()>> Shutdown<F> {
             self.0 = None;
         }
     }
-
-    pub(super) async fn is_requested(&mut self) -> bool {
-        poll_fn(|context| Poll::Ready(pin!(self.requested()).poll(context).is_ready())).await
-    }
 }
 
 /// Stops the renewals when a term ends, even if the application keeps a clone of the [`Term`].
@@ -271,12 +260,11 @@ impl WorkTask {
         lease: &Arc<Lease>,
         running: Arc<RunningWork>,
         start: impl FnOnce(Term) -> Work,
-        release_on_panic: bool,
     ) -> Self
     where
         Work: Future<Output = WorkResult> + Send + 'static,
     {
-        running.begin_callback(release_on_panic);
+        running.begin_callback();
         let stop = lease.cancellation();
         let weak = Arc::downgrade(&running);
         let work = catch_panic(|| start(Term { lease: Arc::clone(lease), stop: stop.clone(), running: weak.clone() }));
@@ -310,7 +298,7 @@ impl Drop for WorkTask {
     }
 }
 
-pub(super) fn catch_panic<T>(callback: impl FnOnce() -> T) -> Result<T, RunError> {
+fn catch_panic<T>(callback: impl FnOnce() -> T) -> Result<T, RunError> {
     std::panic::catch_unwind(AssertUnwindSafe(callback)).map_err(|panic| panicked(panic.as_ref()))
 }
 
@@ -320,27 +308,16 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> RunError {
     RunError::Panicked(text.unwrap_or_else(|| "without a message".into()))
 }
 
-/// How [`LeaderElection::run`] ended.
-#[non_exhaustive]
-#[derive(Clone, Debug)]
-pub enum RunOutcome {
-    /// `cancel` completed. The lease was released, if it was held.
-    Cancelled,
-    /// `on_started` returned without being cancelled. The lease was released.
-    WorkEnded,
-    /// The lease was lost, or the leader had to step down, while `on_started` was running. It has since ended.
-    Lost(LostReason),
-}
-
-/// The reason why [`LeaderElection::run`] or [`LeaderElection::run_until`] failed.
+/// The reason why [`LeaderElection::run_until`] failed.
 #[non_exhaustive]
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The campaign failed.
+    /// The campaign failed with [`Error::Misuse`], or with [`Error::Refused`] for a permanent problem such as a full
+    /// namespace.
     #[error(transparent)]
     Campaign(Error),
-    /// A callback panicked with this message.
-    #[error("a callback panicked: {0}")]
+    /// The work panicked with this message.
+    #[error("the leader's work panicked: {0}")]
     Panicked(String),
     /// The work was cancelled and then aborted, but is still running. The only safe response is to exit the process.
     #[error("the work did not stop when it was cancelled; exit this process before the lease expires")]

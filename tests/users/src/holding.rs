@@ -6,7 +6,7 @@ use rand::RngExt as _;
 use tenure_checker::history::{Belief, HistoryEvent};
 use tenure_client::{Lease, Step};
 
-use crate::{Environment, User};
+use crate::{Environment, User, lead};
 
 /// The beginning of the note that a keeper records when it loses its lease.
 pub const LOST: &str = "lost ";
@@ -64,7 +64,7 @@ impl<E: Environment> User<E> {
             .expect("the election has a name and a duration");
         while !self.environment.is_ending() {
             let give_up_after = self.between(500, 8_000);
-            let Ok(Ok(leadership)) = tokio::time::timeout(give_up_after, election.campaign()).await else { continue };
+            let Ok(Ok(leadership)) = tokio::time::timeout(give_up_after, lead(election.clone())).await else { continue };
             let how_long = self.quickly(100, 3_000);
             self.believe(leadership.lease(), how_long, LOOK_EVERY).await;
             if self.rng.random_bool(0.7) {

@@ -10,6 +10,7 @@ use std::{
 use anyhow::Context as _;
 use tenure_client::{Client, ClientBuilder};
 use tenure_text::outln;
+use tenure_users::lead;
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader, Lines},
     process::{Child, ChildStdout, Command},
@@ -114,7 +115,8 @@ impl Victim {
         }
         let client = client(endpoints, &files)?.build()?;
         let Some(leases) = self.leases else {
-            return hold(client.election(&self.name).namespace(NAMESPACE).duration(duration).campaign().await?).await;
+            let election = client.election(&self.name).namespace(NAMESPACE).duration(duration).build()?;
+            return hold(lead(election).await?).await;
         };
         let acquire = |number| {
             let lease = client.lease(format!("{}-{number}", self.name)).namespace(NAMESPACE).duration(duration);

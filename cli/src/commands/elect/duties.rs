@@ -3,7 +3,7 @@
 use std::{future::pending, net::SocketAddr, sync::Arc, time::Duration};
 
 use ipnet::IpNet;
-use tenure_client::{LeaderElection, Leadership};
+use tenure_client::{LeaderElection, Lease};
 use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
 
 use super::{
@@ -84,7 +84,7 @@ impl Duties {
         Ok(Self { fitness, addresses, check, known, tasks })
     }
 
-    pub(super) fn begin(&self, leadership: Leadership) -> Arc<Leadership> {
+    pub(super) fn begin(&self, leadership: Lease) -> Arc<Lease> {
         let leadership = Arc::new(leadership);
         self.known.send_modify(|known| known.own = Some(Arc::clone(&leadership)));
         leadership
@@ -96,7 +96,7 @@ impl Duties {
         let (Some(addresses), Some(leadership)) = (&mut self.addresses, leadership) else { return pending().await };
         loop {
             // The loss of the device is no error: the next examination makes this process step down.
-            if let Err(failed) = addresses.keep(leadership.lease())
+            if let Err(failed) = addresses.keep(&leadership)
                 && addresses.device.failure().is_none()
             {
                 return failed;

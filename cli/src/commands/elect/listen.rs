@@ -18,7 +18,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use tenure_client::{LeaderElection, LeaderState, Leadership};
+use tenure_client::{LeaderElection, LeaderState, Lease};
 use tokio::{
     net::TcpListener,
     sync::watch,
@@ -35,7 +35,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Holds what this process knows of the election.
 #[derive(Default)]
 pub(super) struct Known {
-    pub(super) own: Option<Arc<Leadership>>,
+    pub(super) own: Option<Arc<Lease>>,
     /// The holder that the watch reports, while the watch works.
     watched: Option<String>,
 }
@@ -86,7 +86,7 @@ fn warn_of_health_check() {
 }
 
 fn answer(path: &str, known: &Known) -> Response<String> {
-    let own = known.own.as_ref().filter(|own| own.is_leader()).map(|own| own.lease().holder());
+    let own = known.own.as_ref().filter(|own| own.is_held()).map(|own| own.holder());
     let name = serde_json::json!({ "name": own.or(known.watched.as_deref()).unwrap_or_default() });
     let (status, body) = match path {
         "/leader" if own.is_none() => (StatusCode::SERVICE_UNAVAILABLE, name),

@@ -17,7 +17,7 @@ use std::{pin::Pin, sync::Arc};
 use rustix::process::Signal;
 use serde::Serialize;
 use tenure_client::{
-    Client, ElectionBuilder, EndReason, Error, LeaderElection, LeaderState, LeaderWatch, Leadership, LostReason,
+    Client, ElectionBuilder, EndReason, Error, LeaderElection, LeaderState, LeaderWatch, Lease, LostReason,
     StopCause,
 };
 use tokio::time::{Duration, Sleep, sleep};
@@ -114,7 +114,7 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
         note(&format!("campaigning for {place} as {}", election.holder()));
     }
     let mut watching = Watching { election: &election, observation: None, returned: None, is_unknown: false };
-    let mut leadership: Option<Arc<Leadership>> = None;
+    let mut leadership: Option<Arc<Lease>> = None;
     let mut doubt: Option<Pin<Box<Sleep>>> = None;
     let result = {
         let campaign = campaign(&election, &fitness, args.observe, None);
@@ -176,9 +176,9 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
             duties.end()?;
             let has_failed = result.as_ref().is_err_and(|failed| failed.code() != 0);
             let cause = if has_failed { StopCause::Failed("error".into()) } else { StopCause::Shutdown };
-            leadership.lease().set_stop_cause(cause);
+            leadership.set_stop_cause(cause);
             // This hands the lease to the next candidate.
-            leadership.resign().await?;
+            leadership.release().await?;
             note(&format!("resigned from {place}"));
         }
         Ok::<_, Failed>(())
@@ -191,18 +191,20 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
 }
 
 /// Waits until a leadership must end, and for ever if there is none. Returns the reason, and whether its hold lasts.
-async fn end_of(leadership: Option<&Leadership>, fitness: &Fitness) -> (String, bool) {
+async fn end_of(leadership: Option<&Lease>, fitness: &Fitness) -> (String, bool) {
     let Some(leadership) = leadership else { return std::future::pending().await };
     let reason = tokio::select! {
         biased;
         reason = leadership.lost() => reason,
-        () = leadership.yield_requested() => LostReason::Yielded,
+        () = leadership.yield_requested() => {
+            return ("it was asked to yield, and has stepped down; it campaigns again".to_owned(), true);
+        }
         () = fitness.must_step_down() => {
-            leadership.lease().set_stop_cause(StopCause::Unhealthy);
+            leadership.set_stop_cause(StopCause::Unhealthy);
             return ("it steps down until it is eligible to lead again".to_owned(), true);
         }
     };
-    let lasts = matches!(reason, LostReason::Yielded | LostReason::Ended { reason: EndReason::Preempted });
+    let lasts = matches!(reason, LostReason::Ended { reason: EndReason::Preempted });
     let (why, last_error) = split_loss(&reason);
     (format!("{why}; it campaigns again{last_error}"), lasts)
 }
@@ -212,10 +214,10 @@ async fn campaign(
     election: &LeaderElection,
     fitness: &Fitness,
     observe: bool,
-    yielded: Option<Arc<Leadership>>,
-) -> Result<Leadership, Error> {
+    yielded: Option<Arc<Lease>>,
+) -> Result<Lease, Error> {
     if let Some(leadership) = yielded
-        && let Err(error) = leadership.resign().await
+        && let Err(error) = leadership.release().await
     {
         note(&format!("the lease could not be released, and will expire: {error}"));
     }
@@ -227,7 +229,7 @@ async fn campaign(
         tokio::select! {
             biased;
             () = fitness.may_campaign(false) => {}
-            elected = election.campaign() => return elected,
+            elected = election.acquire_unsupervised() => return elected,
         }
     }
 }

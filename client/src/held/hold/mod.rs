@@ -41,11 +41,6 @@ pub enum LostReason {
     Released,
     /// This process dropped the handle. The lease is left to expire.
     Dropped,
-    /// The leader was asked to yield, so [`LeaderElection::run`](crate::LeaderElection::run) stopped its work and
-    /// resigned.
-    Yielded,
-    /// The leader's [health check](crate::ElectionBuilder::health_check) failed, so it stopped its work and resigned.
-    Unhealthy,
 }
 
 impl LostReason {
@@ -66,9 +61,7 @@ impl fmt::Display for LostReason {
             }
             Self::Ended { reason } => write!(f, "the cluster ended it: {reason}"),
             Self::Released => f.write_str("it was released"),
-            Self::Dropped => f.write_str("its guard was dropped"),
-            Self::Yielded => f.write_str("it was asked to yield, and has stepped down"),
-            Self::Unhealthy => f.write_str("its health check failed, and it has stepped down"),
+            Self::Dropped => f.write_str("its handle was dropped"),
         }
     }
 }
@@ -153,6 +146,8 @@ struct State {
     /// The stream on which a renewal awaits its response. It knows why that is late.
     renewing_on: Option<RenewStream>,
     result: Option<Box<HoldResult>>,
+    /// The waiter that a release moves to the front of the queue.
+    successor: Option<Box<str>>,
     callback: Callback,
     next_renewal: NextRenewal,
     /// The report of a missed deadline, from the moment at which it was noticed.
@@ -205,6 +200,7 @@ impl Hold {
             error: None,
             renewing_on: None,
             result: None,
+            successor: None,
             callback: Callback::None,
             next_renewal: NextRenewal::after(sent, terms.renew_every),
             missed: None,
@@ -309,6 +305,14 @@ impl Hold {
 
     pub(crate) fn set_result(&self, result: HoldResult) {
         self.state().result = Some(Box::new(result));
+    }
+
+    pub(crate) fn successor(&self) -> String {
+        self.state().successor.as_deref().unwrap_or_default().to_owned()
+    }
+
+    pub(crate) fn set_successor(&self, successor: String) {
+        self.state().successor = Some(successor.into());
     }
 
     pub(crate) fn set_stop_cause(&self, cause: StopCause) {

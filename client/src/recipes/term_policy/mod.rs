@@ -19,8 +19,6 @@ pub(super) struct Settings {
     pub(super) duration: Duration,
     /// The time before the lease's deadline at which a holder that cannot renew stops its work.
     pub(super) stop_time: Duration,
-    /// The default of `run`: release after any end of the work, and give no time to stop that the lease does not cover.
-    pub(super) release_on_panic: bool,
 }
 
 /// All times count from the start of the term.
@@ -171,7 +169,7 @@ impl TermPolicy {
             State::Stopping { since, .. } => since,
             State::Aborted { .. } | State::Ended => return,
         };
-        let abort_at = if revoked && !self.settings.release_on_panic {
+        let abort_at = if revoked {
             // A successor may have started already, so an abort cannot prevent an overlap, but would skip the cleanup.
             since + self.settings.stop_time
         } else {
@@ -199,9 +197,6 @@ impl TermPolicy {
     fn give_up_time(&self, now: Duration, since: Duration) -> Duration {
         let Some(deadline) = self.deadline else { return now + MAX_ABORT_TIME };
         let at_deadline = deadline.clamp(now + MIN_ABORT_TIME, now + MAX_ABORT_TIME);
-        if self.settings.release_on_panic {
-            return at_deadline;
-        }
         // After a pause of the process the deadline has passed. Work in the middle of an ordinary step is not stuck.
         let stop_time = self.settings.stop_time;
         at_deadline.max(since + stop_time - stop_time / 10)
@@ -218,6 +213,6 @@ impl TermPolicy {
             _ if self.is_shutting_down || self.reason.is_none() => Then::Return,
             _ => Then::Campaign,
         };
-        Action::End { release: clean || self.settings.release_on_panic, then }
+        Action::End { release: clean, then }
     }
 }

@@ -63,7 +63,7 @@ fn decisions_are_those_of_the_vectors() {
     for case in cases("terms.json", "cases") {
         let duration = millis(&case["duration_ms"]);
         let stop_time = millis(&case["stop_ms"]);
-        let mut policy = TermPolicy::new(Settings { duration, stop_time, release_on_panic: false });
+        let mut policy = TermPolicy::new(Settings { duration, stop_time });
         for step in case["steps"].as_array().unwrap() {
             let action = policy.step(millis(&step["at_ms"]), event_of(step));
             let place = format!("{}: {step}", case["name"]);
@@ -126,7 +126,7 @@ impl Judge {
     }
 
     fn check_abort(&mut self, now: Duration) {
-        let Settings { duration, stop_time, release_on_panic } = self.settings;
+        let Settings { duration, stop_time } = self.settings;
         assert!(self.aborted_at.replace(now).is_none(), "a second abort");
         let since = self.must_stop_since.expect("work is aborted only if it must stop");
         match self.loss {
@@ -135,22 +135,21 @@ impl Judge {
                 assert!(now <= deadline.max(lost_at), "the abort comes after the deadline");
                 assert!(now + stop_time / 10 >= deadline, "the abort comes too early");
             }
-            Some((lost_at, None)) if release_on_panic => assert_eq!(now, lost_at),
             Some((lost_at, None)) => assert_eq!(now, lost_at.max(since + stop_time), "an abort after a revocation"),
         }
     }
 
     fn check_end(&mut self, now: Duration, event: Event, release: bool, then: Then) {
-        let Settings { stop_time, release_on_panic, .. } = self.settings;
+        let Settings { stop_time, .. } = self.settings;
         self.is_over = true;
         let Event::Ended { result, clean } = event else {
             assert!(!release && then == Then::StillRunning, "the lease of running work is released");
             let aborted_at = self.aborted_at.expect("work is aborted before it is given up");
             assert!(now > aborted_at && now <= aborted_at + MAX_ABORT_TIME.max(stop_time));
             let time_to_stop = now - self.must_stop_since.unwrap();
-            return assert!(release_on_panic || time_to_stop >= stop_time - stop_time / 10, "given up too early");
+            return assert!(time_to_stop >= stop_time - stop_time / 10, "given up too early");
         };
-        assert_eq!(release, clean || release_on_panic);
+        assert_eq!(release, clean);
         assert_ne!(then, Then::StillRunning);
         let may_campaign = self.is_cancelled && !self.has_shutdown && result != WorkEnd::Fatal;
         assert_eq!(then == Then::Campaign, may_campaign, "a swallowed shutdown, a hot loop or a lost candidate");
@@ -182,7 +181,7 @@ fn play(seed: u64) {
     let mut rng = SmallRng::seed_from_u64(seed);
     let duration = Duration::from_secs(*[1, 3, 15, 600].choose(&mut rng).unwrap());
     let stop_time = duration / *[2, 3, 20].choose(&mut rng).unwrap();
-    let settings = Settings { duration, stop_time, release_on_panic: rng.random_bool(0.2) };
+    let settings = Settings { duration, stop_time };
     let mut policy = TermPolicy::new(settings);
     let mut judge = Judge::new(settings);
     let run_timers_until = |policy: &mut TermPolicy, judge: &mut Judge, end: Duration| {

@@ -4,10 +4,10 @@
 //!
 //! Usage: `candidate ENDPOINTS NAME LEASE_MS FILE`. It resigns at SIGTERM.
 
-use std::{fs::OpenOptions, io::Write as _, time::Duration};
+use std::{fs::{File, OpenOptions}, io::Write as _, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
-use tenure_client::Client;
+use tenure_client::{Client, Term, WorkResult};
 use tenure_tests::clock;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -17,30 +17,27 @@ async fn main() -> anyhow::Result<()> {
     let mut arg = |what| args.next().with_context(|| format!("{what} is missing"));
     let (endpoints, name) = (arg("ENDPOINTS")?, arg("NAME")?);
     let lease = Duration::from_millis(arg("LEASE_MS")?.parse()?);
-    let mut file = OpenOptions::new().create(true).append(true).open(arg("FILE")?)?;
+    let file = Arc::new(OpenOptions::new().create(true).append(true).open(arg("FILE")?)?);
     let client = Client::builder().endpoints(endpoints.split(',')).build()?;
     let election = client.election(name).duration(lease).build()?;
     let mut terminate = signal(SignalKind::terminate())?;
+    let shutdown = async {
+        terminate.recv().await;
+    };
+    Ok(election.run_until(shutdown, |term| work(term, Arc::clone(&file))).await?)
+}
+
+async fn work(term: Term, mut file: Arc<File>) -> WorkResult {
     loop {
-        let leadership = tokio::select! {
-            elected = election.campaign() => elected?,
-            _ = terminate.recv() => return Ok(()),
-        };
-        loop {
-            // The time is read first. A pause of this process between the two lines can only shorten the recorded
-            // belief, so a belief that lasts beyond its deadline still shows.
-            let at = clock::now();
-            if !leadership.is_leader() {
-                break;
-            }
-            writeln!(file, "{} {at}", leadership.token())?;
-            tokio::select! {
-                () = tokio::time::sleep(Duration::from_millis(1)) => {}
-                _ = terminate.recv() => {
-                    leadership.resign().await?;
-                    return Ok(());
-                }
-            }
+        // The time is read first. A pause of this process between the two lines can only shorten the recorded belief,
+        // so a belief that lasts beyond its deadline still shows.
+        let at = clock::now();
+        if term.is_leader() {
+            writeln!(file, "{} {at}", term.token())?;
         }
+        if term.is_cancelled() {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }

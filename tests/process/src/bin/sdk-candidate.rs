@@ -1,8 +1,8 @@
 //! The candidate of the Rust SDK in the scenario `sdk-elections`. sdk-tests/README.md says what a candidate does.
 
-use std::time::Duration;
+use std::{future::pending, time::Duration};
 
-use tenure_client::Client;
+use tenure_client::{Client, Term, WorkResult};
 use tenure_tests::clock;
 
 #[tokio::main(flavor = "current_thread")]
@@ -14,15 +14,17 @@ async fn main() -> anyhow::Result<()> {
     let client = Client::builder().endpoints(endpoints.split(',')).build()?;
     let duration = Duration::from_secs(seconds.parse()?);
     let election = client.election(name).namespace(namespace).holder(holder).duration(duration).build()?;
+    Ok(election.run_until(pending(), work).await?)
+}
+
+async fn work(term: Term) -> WorkResult {
     loop {
-        let leadership = election.campaign().await?;
-        loop {
-            let (at, remaining) = (clock::wall_micros(), leadership.lease().remaining());
-            if !leadership.is_leader() {
-                break;
-            }
-            println!("LEADS {at} {} {}", at + clock::nanos(remaining) / 1_000, leadership.token());
-            tokio::time::sleep(Duration::from_millis(50)).await;
+        let (at, remaining) = (clock::wall_micros(), term.lease().remaining());
+        if !term.is_leader() {
+            // Returning would release the lease before the deadline that was printed.
+            return pending().await;
         }
+        println!("LEADS {at} {} {}", at + clock::nanos(remaining) / 1_000, term.token());
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -1,10 +1,11 @@
 //! Leaders whose work blocks the runtime.
 
-use std::{thread, time::Duration};
+use std::{future::pending, thread, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use tenure_client::{ElectionState, HeartbeatStatus, LostReason};
-use tenure_tests::wait::soon;
+use tenure_client::{ElectionState, HeartbeatStatus, LostReason, Term, WorkResult};
+use tenure_tests::wait::{eventually, soon};
+use tenure_users::lead;
 
 use crate::test_server::server;
 
@@ -13,28 +14,31 @@ const LEASE: Duration = Duration::from_secs(5);
 #[test]
 fn leader_with_one_blocked_worker_keeps_its_lease() -> anyhow::Result<()> {
     let server = server()?;
-    let lead = |last_await: &'static str| {
+    let run = |last_await: &'static str| {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let client = server.client();
-        let work = runtime.spawn(async move {
-            let leadership = client.election(last_await).duration(LEASE).campaign().await?;
-            match last_await {
-                "sleep" => tokio::time::sleep(Duration::from_millis(330)).await,
-                "proclaim" => leadership.proclaim(b"busy").await?,
-                "get" => drop(client.get(last_await).await?),
-                "release" => client.lease("released").acquire().await?.release().await?,
-                "drop" => drop(client.lease("dropped").acquire().await?),
-                _ => {}
+        let election = client.election(last_await).duration(LEASE).build()?;
+        let work = |term: Term| {
+            let client = client.clone();
+            async move {
+                match last_await {
+                    "sleep" => tokio::time::sleep(Duration::from_millis(330)).await,
+                    "proclaim" => term.proclaim(b"busy").await?,
+                    "get" => drop(client.get(last_await).await?),
+                    "release" => client.lease("released").acquire().await?.release().await?,
+                    "drop" => drop(client.lease("dropped").acquire().await?),
+                    _ => {}
+                }
+                thread::sleep(LEASE);
+                assert!(term.is_leader(), "after {last_await}: {:?}", term.lease().lost_reason());
+                WorkResult::Ok(())
             }
-            thread::sleep(LEASE);
-            ensure!(leadership.is_leader(), "after {last_await}: {:?}", leadership.lease().lost_reason());
-            Ok(())
-        });
-        runtime.block_on(work)?
+        };
+        anyhow::Ok(runtime.block_on(election.run_until(pending(), work))?)
     };
     thread::scope(|scope| {
         let cases = ["campaign", "sleep", "proclaim", "get", "release", "drop"];
-        let leaders = cases.map(|last_await| scope.spawn(move || lead(last_await)));
+        let leaders = cases.map(|last_await| scope.spawn(move || run(last_await)));
         leaders.into_iter().try_for_each(|leader| leader.join().expect("it does not panic"))
     })
 }
@@ -45,10 +49,10 @@ async fn blocked_runtime_delays_no_loss_signal_and_fails_the_health_check() -> a
     let mut heartbeat = server.client().heartbeat("node").duration(LEASE / 2).start()?;
     ensure!(matches!(soon(heartbeat.changed()).await?, HeartbeatStatus::Beating { .. }));
     let election = server.client().election("main").duration(LEASE).build()?;
-    let leadership = soon(election.campaign()).await??;
+    let leadership = soon(lead(election.clone())).await??;
 
     // This runtime stands still from here on, so only the timer thread can wake the waiting thread.
-    let stop = leadership.cancellation();
+    let stop = leadership.lease().cancellation();
     let (stopped, signal) = std::sync::mpsc::channel();
     thread::spawn(move || {
         futures::executor::block_on(async {
@@ -65,5 +69,5 @@ async fn blocked_runtime_delays_no_loss_signal_and_fails_the_health_check() -> a
     election.check_health(Duration::from_secs(600))?;
     ensure!(election.check_health(Duration::ZERO).unwrap_err().token == leadership.token());
     drop(leadership);
-    Ok(election.check_health(Duration::ZERO)?)
+    eventually(async || Ok(election.check_health(Duration::ZERO)?)).await
 }

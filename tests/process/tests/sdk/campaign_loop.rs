@@ -3,11 +3,12 @@
 use std::{future::pending, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use tenure_client::{Cancellation, ElectionState, EndReason, LeaderState, RunError, RunOutcome, Term};
+use tenure_client::{ElectionState, EndReason, LeaderState, RunError, Term};
 use tenure_tests::{
     proxy::Proxy,
     wait::{eventually, soon},
 };
+use tenure_users::lead;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -123,12 +124,14 @@ async fn next_term_waits_for_a_blocking_step_and_follows_a_failed_yield() -> any
 }
 
 #[tokio::test]
-async fn shutdown_is_the_outcome_before_and_after_a_loss() -> anyhow::Result<()> {
+async fn shutdown_ends_the_call_before_and_after_a_loss() -> anyhow::Result<()> {
     let server = server()?;
-    let election = server.client().election("main").retry_period(SECOND / 10).build()?;
     for is_before in [true, false] {
         let shutdown = CancellationToken::new();
-        let work = |_: Cancellation, _| {
+        let on_stopped = shutdown.clone();
+        let builder = server.client().election("main").retry_period(SECOND / 10).renew_deadline(13 * SECOND);
+        let election = builder.on_stopped(move || on_stopped.cancel()).build()?;
+        let work = |_| {
             if is_before {
                 shutdown.cancel();
             }
@@ -138,8 +141,8 @@ async fn shutdown_is_the_outcome_before_and_after_a_loss() -> anyhow::Result<()>
                 pending().await
             }
         };
-        let outcome = soon(election.run(shutdown.cancelled(), work, || shutdown.cancel(), |_| ())).await??;
-        ensure!(matches!(outcome, RunOutcome::Cancelled), "{outcome:?}");
+        soon(election.run_until(shutdown.cancelled(), work)).await??;
+        ensure!(election.status().terms == 1);
     }
     Ok(())
 }
@@ -147,11 +150,11 @@ async fn shutdown_is_the_outcome_before_and_after_a_loss() -> anyhow::Result<()>
 #[tokio::test]
 async fn observer_reports_an_outage_once_and_then_the_current_state() -> anyhow::Result<()> {
     let server = server()?;
-    let leadership = server.client().election("main").duration(600 * SECOND).campaign().await?;
+    let leadership = lead(server.client().election("main").duration(600 * SECOND).build()?).await?;
     let proxy = Proxy::start(server.endpoint()).await?;
     let client = server.client_builder().endpoints([&proxy.addr]).request_timeout(2 * SECOND).build()?;
     let observe = async |name: &str| client.election(name).build()?.observe().await;
-    let _deleted = server.client().election("deleted").campaign().await?;
+    let _deleted = lead(server.client().election("deleted").build()?).await?;
     let mut watches = [observe("main").await?, observe("deleted").await?];
     let mut next = async || futures::future::try_join_all(watches.iter_mut().map(|watch| watch.next_state())).await;
     ensure!(matches!(soon(next()).await??[..], [LeaderState::Led(_), LeaderState::Led(_)]));
@@ -172,8 +175,7 @@ async fn status_says_why_a_candidate_is_not_elected() -> anyhow::Result<()> {
     let server = server()?;
     let election = server.client_builder().request_timeout(SECOND).build()?.election("main").build()?;
     server.pause()?;
-    let candidate = election.clone();
-    let campaign = tokio::spawn(async move { candidate.campaign().await });
+    let campaign = tokio::spawn(lead(election.clone()));
     eventually(async || election.status().last_error.context("no error yet")).await?;
     ensure!(election.status().state == ElectionState::Campaigning);
     server.resume()?;

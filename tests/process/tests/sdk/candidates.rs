@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use tenure_client::{Client, ElectionState, EndReason, Error, LeaderElection, LostReason, RunError, RunOutcome, Term};
+use tenure_client::{Client, ElectionState, EndReason, Error, LeaderElection, RunError, Term};
 use tenure_tests::wait::{eventually, soon};
 use tokio::sync::{Notify, mpsc};
 
@@ -39,9 +39,14 @@ async fn leader_steps_down_only_after_consecutive_failures() -> anyhow::Result<(
         async move { if answered.await? { Ok(()) } else { Err("sick".into()) } }
     };
     let builder = server.client().election("main").health_check(check).health_check_interval(MOMENT);
-    let election = builder.health_check_timeout(600 * SECOND).health_check_failures(2).build()?;
-    ensure!(matches!(election.campaign().await, Err(Error::Misuse(_))), "campaign would ignore the check");
-    let running = election.run(pending(), |stop, _| async move { stop.cancelled().await }, || (), |_| ());
+    let stopped = Arc::new(Notify::new());
+    let on_stopped = Arc::clone(&stopped);
+    let builder = builder.health_check_timeout(600 * SECOND).health_check_failures(2);
+    let election = builder.on_stopped(move || on_stopped.notify_one()).build()?;
+    let running = election.run_until(stopped.notified(), |term: Term| async move {
+        term.cancelled().await;
+        Ok(())
+    });
     let answer = async {
         let mut next = checks.recv().await.context("no check")?;
         for (passes, state) in [
@@ -58,9 +63,10 @@ async fn leader_steps_down_only_after_consecutive_failures() -> anyhow::Result<(
         next.send(false).unwrap();
         anyhow::Ok(())
     };
-    let (outcome, answered) = soon(async { tokio::join!(running, answer) }).await?;
+    let (ended, answered) = soon(async { tokio::join!(running, answer) }).await?;
     answered?;
-    ensure!(matches!(outcome, Ok(RunOutcome::Lost(LostReason::Unhealthy))), "{outcome:?}");
+    ended?;
+    ensure!(election.status().terms == 1);
     ensure!(end_reason(&server.client(), "main").await? == EndReason::Released);
     Ok(())
 }

@@ -21,6 +21,7 @@ use tenure_tests::{
     faketime::{Faketime, Jumps},
     wait::soon,
 };
+use tenure_users::lead;
 
 const SECOND: Duration = Duration::from_secs(1);
 const LEASE: Duration = Duration::from_secs(2);
@@ -209,7 +210,7 @@ async fn holder_whose_very_clocks_jump_gives_up_at_once_and_nobody_is_granted_ea
         other.release().await?;
     }
     // Calls, campaigns and renewals go on after the jump.
-    let leadership = soon(far.election("job").duration(LEASE).campaign()).await??;
+    let leadership = soon(lead(far.election("job").duration(LEASE).build()?)).await??;
     tokio::time::sleep(2 * LEASE).await;
     ensure!(leadership.is_leader(), "{:?}", leadership.lease().lost_reason());
     cluster.passed()

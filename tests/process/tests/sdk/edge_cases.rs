@@ -1,5 +1,5 @@
-//! Hard cases for the SDK: work that cannot be aborted, callbacks that panic, futures that are dropped at any moment, a
-//! cluster without a quorum, and replicas at new addresses. No two processes may ever believe that they lead.
+//! Hard cases for the SDK: work that cannot be aborted, futures that are dropped at any moment, a cluster
+//! without a quorum, and replicas at new addresses. No two processes may ever believe that they lead.
 
 use std::{
     sync::{
@@ -9,13 +9,14 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{bail, ensure};
-use tenure_client::{Acquired, Cancellation, Client, EndReason, Error, LeaderElection, LostReason, RunError};
+use anyhow::{Context as _, bail, ensure};
+use tenure_client::{Acquired, Client, EndReason, Error, LeaderElection, LostReason, RunError, Term};
 use tenure_tests::{
     Cluster, clock,
     proxy::Proxy,
     wait::{HANG_TIMEOUT, soon},
 };
+use tenure_users::lead;
 use tokio_util::sync::CancellationToken;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -38,54 +39,28 @@ async fn work_that_never_comes_back_is_reported_and_its_lease_is_left_to_run_out
     let client = client(&cluster)?;
     let (cancel, let_go, stopped) =
         (CancellationToken::new(), Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
-    let (cancelling, go_on) = (cancel.clone(), Arc::clone(&let_go));
-    let work = move |_, _| async move {
-        cancelling.cancel();
-        // The work never reaches an await, so that nothing can abort it.
-        while !go_on.load(Ordering::Relaxed) {
-            std::thread::sleep(Duration::from_millis(5));
+    let work = |_| {
+        cancel.cancel();
+        let go_on = Arc::clone(&let_go);
+        async move {
+            // The work never reaches an await, so that nothing can abort it.
+            while !go_on.load(Ordering::Relaxed) {
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            Ok(())
         }
     };
-    let running = election(&client, "stuck", SECOND)?;
-    let finished =
-        soon(running.run(cancel.cancelled_owned(), work, || stopped.store(true, Ordering::Relaxed), |_| ())).await?;
+    let on_stopped = Arc::clone(&stopped);
+    let builder = client.election("stuck").duration(3 * SECOND);
+    let running = builder.on_stopped(move || on_stopped.store(true, Ordering::Relaxed)).build()?;
+    let finished = soon(running.run_until(cancel.cancelled(), work)).await?;
     let_go.store(true, Ordering::Relaxed);
     ensure!(matches!(finished, Err(RunError::StillRunning)), "{finished:?}");
     ensure!(stopped.load(Ordering::Relaxed), "on_stopped is called however it ended");
-    let next = soon(election(&client, "stuck", SECOND)?.campaign()).await??;
+    let next = soon(lead(election(&client, "stuck", SECOND)?)).await??;
     ensure!(next.is_leader());
     let ends = ends(&client, "stuck").await?;
     ensure!(ends == [EndReason::Expired], "somebody else was let in while the work ran on: {ends:?}");
-    cluster.passed()
-}
-
-#[tokio::test]
-async fn each_callback_may_panic_and_the_next_one_leads_at_once() -> anyhow::Result<()> {
-    let cluster = Cluster::one("sdk-callbacks").await?;
-    let client = client(&cluster)?;
-    let election = election(&client, "panics", 20 * SECOND)?;
-    let begun = clock::now();
-    let error = soon(election.run(
-        std::future::pending(),
-        |_, _| -> std::future::Ready<()> { panic!("at the start") },
-        || (),
-        |_| (),
-    ))
-    .await?;
-    ensure!(matches!(&error, Err(RunError::Panicked(words)) if words == "at the start"), "{error:?}");
-    let error = soon(election.run(std::future::pending(), |_, _| async {}, || panic!("at the end"), |_| ())).await?;
-    ensure!(matches!(&error, Err(RunError::Panicked(words)) if words == "at the end"), "{error:?}");
-    // The candidate still waits, and hears that somebody else was elected.
-    let other = self::election(&client, "panics", 20 * SECOND)?;
-    let leading = soon(other.campaign()).await??;
-    let error = soon(election.run(std::future::pending(), |_, _| async {}, || (), |_| panic!("at the news"))).await?;
-    ensure!(matches!(&error, Err(RunError::Panicked(words)) if words == "at the news"), "{error:?}");
-    leading.resign().await?;
-    let leading = soon(other.campaign()).await??;
-    ensure!(leading.is_leader() && clock::since(begun) < 20 * SECOND, "a lease was left behind");
-    let ends = ends(&client, "panics").await?;
-    // A candidate that leaves just when it is granted the lease has not claimed it.
-    ensure!(ends.iter().all(|reason| matches!(reason, EndReason::Released | EndReason::Unclaimed)), "{ends:?}");
     cluster.passed()
 }
 
@@ -102,29 +77,31 @@ impl Drop for Alive {
 async fn dropping_anything_at_any_moment_leaves_no_belief_no_place_and_no_work_behind() -> anyhow::Result<()> {
     let cluster = Cluster::calm("sdk-dropped").await?;
     let near = client(&cluster)?;
-    let first = soon(election(&near, "main", 20 * SECOND)?.campaign()).await??;
+    let first = soon(lead(election(&near, "main", 20 * SECOND)?)).await??;
 
     // The campaign is dropped in the queue, together with its client.
     {
         let client = client(&cluster)?;
         let election = election(&client, "main", SECOND)?;
-        let campaign = election.campaign();
+        let campaign = lead(election);
         ensure!(tokio::time::timeout(SECOND / 2, campaign).await.is_err(), "elected beside another");
     }
-    // run() is dropped while it leads, and its work with it.
+    // run_until is dropped while it leads, and its work with it.
     let alive = Arc::new(AtomicU64::new(1));
-    let (guard, stopped) = (Alive(Arc::clone(&alive)), CancellationToken::new());
-    let (started, stopping) = (tokio::sync::oneshot::channel(), stopped.clone());
-    let work = move |stop: Cancellation, _| async move {
-        let _guard = guard;
-        started.0.send(stop).ok();
-        stopping.cancelled().await;
+    let (started, mut terms) = tokio::sync::mpsc::unbounded_channel();
+    let work = |term: Term| {
+        let guard = Alive(Arc::clone(&alive));
+        started.send(term).ok();
+        async move {
+            let _guard = guard;
+            std::future::pending().await
+        }
     };
     let other = election(&near, "other", SECOND)?;
-    let running = other.run(std::future::pending(), work, || (), |_| ());
+    let running = other.run_until(std::future::pending(), work);
     let stop = tokio::select! {
         finished = running => bail!("ended: {finished:?}"),
-        stop = soon(started.1) => stop??,
+        stop = soon(terms.recv()) => stop?.context("no term")?,
     };
     // The end of the select drops it.
     soon(stop.cancelled()).await?;
@@ -149,13 +126,13 @@ async fn dropping_anything_at_any_moment_leaves_no_belief_no_place_and_no_work_b
 
     // Nothing may be left that blocks the next candidate.
     let next = election(&near, "main", 20 * SECOND)?;
-    let (resigned, next) = tokio::join!(first.resign(), soon(next.campaign()));
+    let (resigned, next) = tokio::join!(first.resign(), soon(lead(next)));
     resigned?;
     let next = next??;
     let seen = near.get("main").await?;
     ensure!(next.is_leader() && seen.waiters == 0 && seen.token == next.token(), "{seen:?}");
     for name in ["other", "third"] {
-        ensure!(soon(election(&near, name, 20 * SECOND)?.campaign()).await??.is_leader());
+        ensure!(soon(lead(election(&near, name, 20 * SECOND)?)).await??.is_leader());
     }
     cluster.passed()
 }
@@ -186,17 +163,17 @@ async fn without_a_quorum_calls_say_so_holders_stop_in_time_and_nobody_is_electe
         .endpoints(cluster.replicas.iter().map(|replica| replica.client.addr()))
         .request_timeout(2 * SECOND)
         .build()?;
-    let leading = soon(election(&client, "main", 3 * SECOND)?.campaign()).await??;
+    let leading = soon(lead(election(&client, "main", 3 * SECOND)?)).await??;
     let lease = client.lease("job").duration(3 * SECOND).acquire().await?;
     let candidate = election(&client, "main", 3 * SECOND)?;
-    let campaign = tokio::spawn(async move { candidate.campaign().await });
+    let campaign = tokio::spawn(lead(candidate));
     // The remaining replica must know of the grant. A replica hears of a commit a moment after its client.
     let staying = Client::builder().endpoints([cluster.replicas[2].client.addr()]).build()?;
     soon(staying.get("job")).await??;
     for id in [1, 2] {
         cluster.replica(id)?.kill()?;
     }
-    let (reason, stopped) = (soon(leading.lost()).await?, leading.lease().remaining());
+    let (reason, stopped) = (soon(leading.lease().lost()).await?, leading.lease().remaining());
     ensure!(matches!(reason, LostReason::NotRenewed(Some(_))), "it does not say why: {reason}");
     ensure!(!leading.is_leader() && !stopped.is_zero(), "told in time to stop in: {stopped:?}");
     ensure!(matches!(soon(lease.lost()).await?, LostReason::NotRenewed(Some(_))));
@@ -235,7 +212,7 @@ async fn replicas_that_come_back_at_new_addresses_cost_no_lease_while_one_is_whe
     let mut cluster = Cluster::failovers("sdk-moved").await?;
     let client = client(&cluster)?;
     let lease = client.lease("job").duration(4 * SECOND).acquire().await?;
-    let leading = soon(election(&client, "main", 4 * SECOND)?.campaign()).await??;
+    let leading = soon(lead(election(&client, "main", 4 * SECOND)?)).await??;
     let founders: Vec<(u64, String)> =
         cluster.replicas.iter().map(|replica| (replica.id, replica.peer.addr())).collect();
     let mut old = Vec::new();
@@ -280,16 +257,19 @@ async fn proclaim_whose_answer_is_lost_never_makes_two_that_believe() -> anyhow:
     let proxy = Proxy::start(&cluster.replicas[0].client.addr()).await?;
     let far = Client::builder().endpoints([&proxy.addr]).request_timeout(SECOND).build()?;
     let near = client(&cluster)?;
-    let leading = soon(election(&far, "main", 60 * SECOND)?.campaign()).await??;
-    let next = tokio::spawn(near.election("main").campaign());
+    let leading = soon(lead(election(&far, "main", 60 * SECOND)?)).await??;
+    let next = tokio::spawn(lead(near.election("main").build()?));
     queued(&near, 1).await?;
     proxy.cut_answers(true);
     let error = soon(leading.proclaim(b"moved")).await?.unwrap_err();
     ensure!(error.outcome_unknown(), "{error}");
     ensure!(leading.is_leader() && near.get("main").await?.token == leading.token() && !next.is_finished());
     proxy.cut_answers(false);
-    soon(async { while leading.resign().await.is_err() {} }).await?;
-    ensure!(soon(next).await???.token() > leading.token());
+    let term = leading.clone();
+    leading.resign().await?;
+    // The connection that was cut may have cost the first release.
+    soon(async { while term.lease().release().await.is_err() {} }).await?;
+    ensure!(soon(next).await???.token() > term.token());
     cluster.passed()
 }
 

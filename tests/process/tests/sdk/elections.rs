@@ -1,31 +1,22 @@
 //! Elections whose candidates are killed, stopped and cut off. No two of them may ever believe that they lead, and a
 //! new one must be elected soon.
 
-use std::{
-    path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{assert_matches, path::PathBuf, time::Duration};
 
 use anyhow::ensure;
 use rustix::process::Signal;
-use tenure_client::{Cancellation, Client, EndReason, LeaderElection, RunError, RunOutcome};
+use tenure_client::{Client, EndReason, LeaderElection, LostReason, Term};
 use tenure_tests::{
     Cluster,
     candidate::{Candidate, judge},
     clock,
     clock::Rng,
-    wait::{eventually, soon},
+    wait::soon,
 };
+use tenure_users::lead;
 use tokio_util::sync::CancellationToken;
 
-use crate::leases::client;
-
 const LEASE: Duration = Duration::from_secs(1);
-const PATIENT_LEASE: Duration = Duration::from_secs(5);
 
 fn endpoints(cluster: &Cluster) -> Vec<String> {
     cluster.replicas.iter().map(|replica| replica.client.addr()).collect()
@@ -99,116 +90,6 @@ async fn others_lead(candidates: &[Candidate], others: [usize; 2], since: u64) -
     Ok(soon(futures::future::select_ok(leading)).await??.0)
 }
 
-/// Returns an election whose lease a busy machine does not lose.
-fn patient_election(cluster: &Cluster, name: &str) -> anyhow::Result<LeaderElection> {
-    Ok(client(cluster).election(name).duration(PATIENT_LEASE).build()?)
-}
-
-/// Fails unless the last hold of an election has been released.
-async fn is_released(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
-    let holds = client(cluster).history(name).await?.holds;
-    ensure!(holds.first().is_some_and(|hold| hold.end_reason == Some(EndReason::Released)), "{holds:?}");
-    Ok(())
-}
-
-#[tokio::test]
-async fn run_calls_back_in_order_and_releases_on_cancel() -> anyhow::Result<()> {
-    let cluster = Cluster::one("sdk-run").await?;
-    let election = patient_election(&cluster, "run")?;
-    let (seen, mut said) = tokio::sync::mpsc::unbounded_channel::<String>();
-    let cancel = CancellationToken::new();
-    let (started, stopped, leads) = (seen.clone(), seen.clone(), seen);
-    let running = {
-        let (election, cancel) = (election.clone(), cancel.clone());
-        tokio::spawn(async move {
-            let work = move |stop: Cancellation, token: u64| async move {
-                started.send(format!("started {}", token > 0)).ok();
-                stop.cancelled().await;
-                started.send("ended".into()).ok();
-            };
-            election
-                .run(
-                    cancel.cancelled_owned(),
-                    work,
-                    move || drop(stopped.send("stopped".into())),
-                    move |leader| drop(leads.send(format!("leader {}", leader.holder))),
-                )
-                .await
-        })
-    };
-    let mut first = [said.recv().await.unwrap_or_default(), said.recv().await.unwrap_or_default()];
-    first.sort();
-    ensure!(first == [format!("leader {}", election.holder()), "started true".into()], "{first:?}");
-    cancel.cancel();
-    ensure!(said.recv().await.as_deref() == Some("ended") && said.recv().await.as_deref() == Some("stopped"));
-    ensure!(matches!(running.await??, RunOutcome::Cancelled));
-    is_released(&cluster, "run").await?;
-    cluster.passed()
-}
-
-#[tokio::test]
-async fn callback_that_panics_or_never_ends_keeps_nobody_waiting() -> anyhow::Result<()> {
-    let cluster = Cluster::one("sdk-panic").await?;
-    let election = patient_election(&cluster, "panic")?;
-    let stopped = Arc::new(AtomicU64::new(0));
-    let count = || {
-        stopped.fetch_add(1, Ordering::Relaxed);
-    };
-    let error =
-        election.run(std::future::pending(), |_, _| async { panic!("of the work") }, count, |_| ()).await.unwrap_err();
-    ensure!(matches!(&error, RunError::Panicked(words) if words == "of the work"), "{error}");
-    // The work never ends and ignores the cancellation, so it is aborted.
-    let cancel = CancellationToken::new();
-    let (begun, cancelled) = (clock::now(), cancel.clone());
-    let finished = election
-        .run(
-            cancel.cancelled_owned(),
-            move |_, _| async move {
-                cancelled.cancel();
-                std::future::pending().await
-            },
-            count,
-            |_| (),
-        )
-        .await?;
-    ensure!(matches!(finished, RunOutcome::Cancelled) && clock::since(begun) < 2 * PATIENT_LEASE);
-    ensure!(stopped.load(Ordering::Relaxed) == 2);
-    is_released(&cluster, "panic").await?;
-    cluster.passed()
-}
-
-#[tokio::test]
-async fn panic_of_on_new_leader_stops_the_work_only_if_it_has_started() -> anyhow::Result<()> {
-    let cluster = Cluster::one("sdk-news").await?;
-    let client = client(&cluster);
-    let election = |name: &str| client.election(name).duration(Duration::from_secs(600));
-    let stopped = AtomicU64::new(0);
-    let count = || {
-        stopped.fetch_add(1, Ordering::Relaxed);
-    };
-    let run = async |name: &str| {
-        let work = |stop: Cancellation, _| async move { stop.cancelled().await };
-        let outcome = election(name).build()?.run(std::future::pending(), work, count, |_| panic!("of the news")).await;
-        ensure!(matches!(&outcome, Err(RunError::Panicked(words)) if words == "of the news"), "{outcome:?}");
-        Ok(())
-    };
-
-    let other = election("taken").campaign().await?;
-    soon(run("taken")).await??;
-    ensure!(stopped.load(Ordering::Relaxed) == 0, "on_stopped was called for a candidate that never led");
-
-    // The grant and its event race to the candidate, which takes the grant first if it finds both. So it is polled once
-    // to send its request, and again only when a later write on the same connection has been answered.
-    let mut running = std::pin::pin!(run("free"));
-    ensure!(futures::poll!(&mut running).is_pending());
-    eventually(async || Ok(client.get("free").await?)).await?;
-    other.resign().await?;
-    soon(running).await??;
-    ensure!(stopped.load(Ordering::Relaxed) == 1, "on_stopped was called {stopped:?} times");
-    is_released(&cluster, "free").await?;
-    cluster.passed()
-}
-
 #[tokio::test]
 async fn observers_see_each_elected_leader_with_its_data() -> anyhow::Result<()> {
     let cluster = Cluster::one("sdk-observe").await?;
@@ -216,7 +97,7 @@ async fn observers_see_each_elected_leader_with_its_data() -> anyhow::Result<()>
     let mut observed = election.observe().await?;
     ensure!(observed.next().await?.is_none());
     for _ in 0..3 {
-        let leadership = election.campaign().await?;
+        let leadership = lead(election.clone()).await?;
         let leader = soon(observed.next()).await??;
         ensure!(
             leader.as_ref().is_some_and(|leader| leader.token == leadership.token() && leader.data == b"seen"),
@@ -233,7 +114,7 @@ async fn observers_see_proclaimed_data_under_the_same_token() -> anyhow::Result<
     let cluster = Cluster::one("sdk-proclaim").await?;
     let client = Client::builder().endpoints(endpoints(&cluster)).build()?;
     let election = client.election("main").data("here").build()?;
-    let leadership = election.campaign().await?;
+    let leadership = lead(election.clone()).await?;
     ensure!(client.list().selector("tenure.dev/kind=election").await?.leases.len() == 1);
     let mut observed = election.observe().await?;
     for data in ["here", "moved", ""] {
@@ -248,31 +129,37 @@ async fn observers_see_proclaimed_data_under_the_same_token() -> anyhow::Result<
     ensure!(client.get("main").await?.data.is_empty());
     ensure!(leadership.proclaim(&[0; 5_000]).await.is_err());
     ensure!(leadership.is_leader(), "{:?}", leadership.lease().lost_reason());
+    let term = leadership.clone();
     leadership.resign().await?;
-    ensure!(leadership.proclaim(b"too late").await.is_err());
+    ensure!(term.proclaim(b"too late").await.is_err());
     cluster.passed()
 }
 
 #[tokio::test]
-async fn work_that_ends_because_of_a_loss_has_the_loss_as_its_outcome() -> anyhow::Result<()> {
+async fn work_that_ends_because_of_a_loss_is_followed_by_a_campaign() -> anyhow::Result<()> {
     let cluster = Cluster::one("sdk-loss-first").await?;
     let client = Client::builder().endpoints(endpoints(&cluster)).build()?;
     let election = client.election("vote").retry_period(LEASE / 10).build()?;
     let (started, ended) = (CancellationToken::new(), CancellationToken::new());
-    let work = |stop: Cancellation, _| {
+    let work = |term: Term| {
+        let is_first = !started.is_cancelled();
         started.cancel();
         let ended = ended.clone();
         async move {
-            stop.cancelled().await;
-            ended.cancel();
+            if is_first {
+                term.cancelled().await;
+                ended.cancel();
+                assert_matches!(term.lease().lost_reason(), Some(LostReason::Ended { reason: EndReason::Revoked }));
+            }
+            Ok(())
         }
     };
-    let mut run = std::pin::pin!(election.run(std::future::pending(), work, || {}, |_| {}));
+    let mut run = std::pin::pin!(election.run_until(std::future::pending(), work));
     ensure!(started.run_until_cancelled(&mut run).await.is_none());
     // The election is not polled meanwhile, so it finds the loss and the end of the work at once.
     client.revoke("vote").await?;
     soon(ended.cancelled()).await?;
-    let outcome = run.await?;
-    ensure!(matches!(outcome, RunOutcome::Lost(_)), "{outcome:?}");
+    soon(run).await??;
+    ensure!(election.status().terms == 2);
     cluster.passed()
 }

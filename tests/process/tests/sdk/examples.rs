@@ -4,16 +4,15 @@ use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
-use tenure_tests::{Cluster, Tool, binaries, clock, program::Program, wait::HANG_TIMEOUT};
+use tenure_tests::{Cluster, Tool, binaries, clock, program::Program};
 
 use crate::test_server::{dev, text};
 
 /// The examples. Each has a test below.
-const EXAMPLES: [&str; 10] = [
+const EXAMPLES: [&str; 9] = [
     "fencing",
     "fencing_sqlite",
     "heartbeat",
-    "leader_election",
     "lock",
     "nodes",
     "once",
@@ -125,53 +124,6 @@ async fn election_of_the_manual_is_the_scheduler_example_and_hands_over_at_sigte
         .holds;
     ensure!(holds[1].end_reason == Some(tenure_client::EndReason::Released), "{holds:?}");
     cluster.passed()
-}
-
-/// The duration of a lease, long enough to tell a hand-over from an expiry.
-const LEASE: Duration = Duration::from_secs(6);
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leader_election_example_hands_over_at_sigterm_and_outlives_kill_9() -> anyhow::Result<()> {
-    let cluster = Cluster::one("examples-election").await?;
-    let seconds = LEASE.as_secs().to_string();
-    let mut programs = Vec::new();
-    for _ in 0..3 {
-        let mut program = start(&cluster, "leader_election", &[&seconds])?;
-        // The first program leads, and the others report that.
-        program.line(if programs.is_empty() { "leading with token" } else { " leads (pid " }).await?;
-        programs.push(program);
-    }
-    let killed = clock::now();
-    programs.remove(0).kill()?;
-    let (at, next) = leads(&mut programs).await?;
-    let took = Duration::from_nanos(next - killed);
-    println!("kill -9: the next one led {took:?} later, with leases of {LEASE:?}");
-    ensure!(took < LEASE + HANG_TIMEOUT / 6, "{took:?} from kill -9 to the next one");
-
-    let mut leading = programs.remove(at);
-    let terminated = clock::now();
-    leading.signal(Signal::TERM)?;
-    let (_, next) = leads(&mut programs).await?;
-    let took = Duration::from_nanos(next - terminated);
-    println!("SIGTERM: the next one led {took:?} later");
-    ensure!(took < LEASE / 2, "{took:?} from SIGTERM to the next one, with leases of {LEASE:?}");
-    let (status, text) = leading.ended().await?;
-    ensure!(
-        status.success() && text.contains("stopping\nstopped\n") && text.contains("is done: Cancelled"),
-        "{status}: {text}"
-    );
-    cluster.passed()
-}
-
-/// Returns the program that leads first, and the time at which it said so.
-async fn leads(programs: &mut [Program]) -> anyhow::Result<(usize, u64)> {
-    let waiting = programs.iter_mut().enumerate().map(|(at, program)| {
-        Box::pin(async move {
-            let (when, _) = program.line("leading with token").await?;
-            anyhow::Ok((at, when))
-        })
-    });
-    Ok(futures::future::select_ok(waiting).await?.0)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

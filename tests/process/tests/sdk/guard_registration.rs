@@ -15,6 +15,7 @@ use tenure_tests::{
     mock_guard::MockGuard,
     wait::{eventually, soon},
 };
+use tenure_users::lead;
 use tokio::process::Command;
 
 use crate::leases::client;
@@ -74,7 +75,7 @@ async fn every_kind_is_added_and_dropped_over_one_connection() -> anyhow::Result
         lease.release().await?;
     }
     let second_client = builder(&cluster, &guard).build()?;
-    second_client.election("main").duration(LONG).campaign().await?.resign().await?;
+    lead(second_client.election("main").duration(LONG).build()?).await?.resign().await?;
     let mut heartbeat = client.heartbeat("node").duration(LONG).start()?;
     beats(&mut heartbeat).await?;
     heartbeat.stop().await?;
@@ -200,7 +201,7 @@ async fn excluded_requests_are_not_registered() -> anyhow::Result<()> {
     let mut heartbeat = client.heartbeat("node").guarded(false).start()?;
     beats(&mut heartbeat).await?;
     let election = client.election("main").guarded(false).build()?;
-    let _leadership = election.campaign().await?;
+    let _leadership = lead(election.clone()).await?;
     let duration = Some(LONG.try_into()?);
     let raw = v1::AcquireRequest { name: "raw".into(), holder: "me".into(), duration, ..Default::default() };
     client.raw().acquire(raw).decision().await?;
@@ -209,7 +210,7 @@ async fn excluded_requests_are_not_registered() -> anyhow::Result<()> {
     ensure!(guard.connections() == 0);
 
     let last = client.election("last").build()?;
-    let _last = last.campaign().await?;
+    let _last = lead(last.clone()).await?;
     guard.sees(&["add lease default/last"]).await?;
     becomes_guarded(&last, true).await?;
     ensure!(!election.status().guarded);
@@ -222,7 +223,7 @@ async fn guard_that_starts_late_or_restarts_gets_the_open_requests_and_sets_the_
     let guard = MockGuard::absent()?;
     let client = builder(&cluster, &guard).build()?;
     let election = client.election("main").build()?;
-    let _leadership = election.campaign().await?;
+    let _leadership = lead(election.clone()).await?;
     let mut processes = Vec::new();
     for _ in 0..2 {
         becomes_guarded(&election, false).await?;
@@ -253,7 +254,7 @@ async fn frozen_guard_fails_no_call() -> anyhow::Result<()> {
         soon(client.lease("job").acquire()).await??.release().await?;
     }
     let election = client.election("main").build()?;
-    ensure!(election.campaign().await?.is_leader() && !election.status().guarded);
+    ensure!(lead(election.clone()).await?.is_leader() && !election.status().guarded);
     cluster.passed()
 }
 

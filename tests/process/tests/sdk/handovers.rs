@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use tenure_client::{Client, ElectionBuilder, EndReason, Error, Leadership, LostReason};
+use tenure_client::{Client, EndReason, Error, LeaderElection, LostReason, RunError, Term};
 use tenure_tests::{
     Cluster,
     wait::{Fatal, eventually, soon},
 };
+use tenure_users::{Leading, lead};
 use tokio::task::JoinHandle;
 
 use crate::{
@@ -18,8 +19,8 @@ use crate::{
 const ELECTION: &str = "main";
 
 /// Returns a candidate whose leadership does not expire during a test.
-fn candidate(client: &Client, holder: &str) -> ElectionBuilder {
-    client.election(ELECTION).holder(holder).duration(10 * MINUTE)
+fn candidate(client: &Client, holder: &str) -> Result<LeaderElection, Error> {
+    client.election(ELECTION).holder(holder).duration(10 * MINUTE).build()
 }
 
 async fn is_queued(client: &Client, holder: &str) -> anyhow::Result<()> {
@@ -28,25 +29,25 @@ async fn is_queued(client: &Client, holder: &str) -> anyhow::Result<()> {
 }
 
 /// Queues the candidate that is expected to lead next.
-async fn queue_successor(client: &Client, holder: &str) -> anyhow::Result<JoinHandle<Result<Leadership, Error>>> {
-    let campaign = tokio::spawn(candidate(client, holder).campaign());
+async fn queue_successor(client: &Client, holder: &str) -> anyhow::Result<JoinHandle<Result<Leading, RunError>>> {
+    let campaign = tokio::spawn(lead(candidate(client, holder)?));
     is_queued(client, holder).await?;
     Ok(campaign)
 }
 
 /// Queues a candidate that resigns as soon as it leads. On a busy machine the successor may claim its grant too late,
 /// and must then still get its turn.
-async fn queue_rival(client: &Client, holder: &str) -> anyhow::Result<JoinHandle<Result<(), Error>>> {
-    let rival = candidate(client, holder);
-    let campaign = tokio::spawn(async move { rival.campaign().await?.resign().await });
+async fn queue_rival(client: &Client, holder: &str) -> anyhow::Result<JoinHandle<Result<(), RunError>>> {
+    let rival = candidate(client, holder)?;
+    let campaign = tokio::spawn(async move { lead(rival).await?.resign().await });
     is_queued(client, holder).await?;
     Ok(campaign)
 }
 
 /// Fails unless `old` was released, the very next grant went to `holder`, and `new` is that candidate's leadership.
-async fn was_handed_over(client: &Client, old: &Leadership, new: &Leadership, holder: &str) -> anyhow::Result<()> {
-    ensure!(!old.is_leader() && old.cancellation().is_cancelled());
-    let reason = soon(old.lost()).await?;
+async fn was_handed_over(client: &Client, old: &Term, new: &Term, holder: &str) -> anyhow::Result<()> {
+    ensure!(!old.is_leader() && old.is_cancelled());
+    let reason = soon(old.lease().lost()).await?;
     ensure!(matches!(reason, LostReason::Released), "{reason}");
     ensure!(new.is_leader() && new.token() > old.token());
 
@@ -63,11 +64,13 @@ async fn was_handed_over(client: &Client, old: &Leadership, new: &Leadership, ho
 async fn leader_resigns_to_the_named_candidate_although_another_has_waited_longer() -> anyhow::Result<()> {
     let cluster = Cluster::one("sdk-resign-to").await?;
     let client = client(&cluster);
-    let old = soon(candidate(&client, "old").campaign()).await??;
+    let leading = soon(lead(candidate(&client, "old")?)).await??;
+    let old = leading.clone();
     let early = queue_rival(&client, "early").await?;
     let late = queue_successor(&client, "late").await?;
 
-    old.resign_to("late").await?;
+    old.set_successor("late")?;
+    leading.resign().await?;
     let new = soon(late).await???;
     was_handed_over(&client, &old, &new, "late").await?;
 
@@ -81,15 +84,17 @@ async fn leader_resigns_to_the_named_candidate_although_another_has_waited_longe
 async fn first_candidate_leads_if_the_named_one_is_not_waiting() -> anyhow::Result<()> {
     let cluster = Cluster::one("sdk-resign-to-absent").await?;
     let client = client(&cluster);
-    let old = soon(candidate(&client, "old").campaign()).await??;
+    let leading = soon(lead(candidate(&client, "old")?)).await??;
+    let old = leading.clone();
     let early = queue_successor(&client, "early").await?;
     let late = queue_rival(&client, "late").await?;
 
-    let invalid = old.resign_to("").await;
+    let invalid = old.set_successor("");
     ensure!(matches!(invalid, Err(Error::Misuse(_))), "{invalid:?}");
     ensure!(old.is_leader() && client.get(ELECTION).await?.holder == "old", "an invalid name must end nothing");
 
-    old.resign_to("absent").await?;
+    old.set_successor("absent")?;
+    leading.resign().await?;
     let new = soon(early).await???;
     was_handed_over(&client, &old, &new, "early").await?;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use tenure_client::{Acquired, Client, EndReason, HeartbeatStatus, Lease, LostReason, Step};
 use tenure_tests::{Cluster, clock, proxy::Proxy, wait::soon};
+use tenure_users::lead;
 
 pub(crate) fn client(cluster: &Cluster) -> Client {
     let endpoints: Vec<_> = cluster.replicas.iter().map(|replica| replica.client.addr()).collect();
@@ -263,7 +264,7 @@ async fn wrong_endpoints_and_silent_servers_end_calls_and_not_campaigns() -> any
     ensure!(error.outcome_unknown(), "{error}");
     // An election without a time limit goes on until it is dropped, and reports the reason of its wait.
     let election = build(&silent)?.election("job").build()?;
-    ensure!(tokio::time::timeout(2 * SECOND, election.campaign()).await.is_err(), "elected by nobody");
+    ensure!(tokio::time::timeout(2 * SECOND, lead(election)).await.is_err(), "elected by nobody");
     let mut heartbeat = build(&silent)?.heartbeat("a").start()?;
     let status = soon(heartbeat.changed()).await?;
     ensure!(matches!(status, HeartbeatStatus::Waiting { error: Some(_), .. }), "{status:?}");
@@ -295,14 +296,13 @@ async fn release_all_frees_every_lease_and_ends_a_heartbeat() -> anyhow::Result<
     for n in 0..40 {
         leases.push(client.lease(format!("job-{n}")).duration(600 * SECOND).acquire().await?);
     }
-    let leadership = client.election("main").duration(600 * SECOND).campaign().await?;
     let mut heartbeat = client.heartbeat("node-1").start()?;
     while !matches!(soon(heartbeat.changed()).await?, HeartbeatStatus::Beating { .. }) {}
 
     client.release_all().await?;
-    ensure!(!leadership.is_leader() && leases.iter().all(|lease| !lease.is_held()));
+    ensure!(leases.iter().all(|lease| !lease.is_held()));
     while !matches!(soon(heartbeat.changed()).await?, HeartbeatStatus::Stopped(None)) {}
     let listed = client.list().await?.leases;
-    ensure!(listed.len() == 41 && listed.iter().all(|lease| lease.holder.is_empty()), "{listed:?}");
+    ensure!(listed.len() == 40 && listed.iter().all(|lease| lease.holder.is_empty()), "{listed:?}");
     cluster.passed()
 }

@@ -1,6 +1,7 @@
 //! The Rust SDK against clusters of real `tenured` processes.
 
 mod blocking;
+mod callbacks;
 mod calls;
 mod campaign_loop;
 mod candidates;

@@ -9,11 +9,12 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
-use tenure_client::{Acquired, Client, Heartbeat, HeartbeatStatus, LeaderWatch, Leadership};
+use tenure_client::{Acquired, Client, Heartbeat, HeartbeatStatus, LeaderWatch, RunError};
 use tenure_tests::{
     Cluster, clock, v1,
     wait::{HANG_TIMEOUT, soon},
 };
+use tenure_users::{Leading, lead};
 use tokio::task::{JoinHandle, JoinSet};
 
 const NODES: usize = 200;
@@ -70,8 +71,8 @@ async fn watched(mut observation: LeaderWatch, token: u64) -> anyhow::Result<()>
 }
 
 struct Election {
-    leadership: Leadership,
-    waiting: JoinHandle<Result<Leadership, tenure_client::Error>>,
+    leadership: Leading,
+    waiting: JoinHandle<Result<Leading, RunError>>,
     watching: JoinHandle<anyhow::Result<()>>,
 }
 
@@ -101,12 +102,12 @@ async fn rolling_restart_loses_no_lease_changes_no_hands_and_fails_no_call() -> 
             Ok(client(&endpoints)?.election(format!("election-{at}")).namespace("elections").duration(LEASE).build()?)
         };
         let (first, second) = (candidate()?, candidate()?);
-        let leadership = soon(first.campaign()).await??;
+        let leadership = soon(lead(first)).await??;
         let mut observation = second.observe().await?;
         let leader = observation.next().await?;
         ensure!(leader.is_some_and(|leader| leader.token == leadership.token()));
         let watching = tokio::spawn(watched(observation, leadership.token()));
-        let waiting = tokio::spawn(async move { second.campaign().await });
+        let waiting = tokio::spawn(lead(second));
         elections.push(Election { leadership, waiting, watching });
     }
     let (stop, made) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
@@ -155,9 +156,10 @@ async fn rolling_restart_loses_no_lease_changes_no_hands_and_fails_no_call() -> 
     // The waiting candidates have kept their places.
     for election in elections {
         election.watching.abort();
+        let token = election.leadership.token();
         election.leadership.resign().await?;
         let next = soon(election.waiting).await???;
-        ensure!(next.is_leader() && next.token() > election.leadership.token());
+        ensure!(next.is_leader() && next.token() > token);
     }
     cluster.passed()
 }

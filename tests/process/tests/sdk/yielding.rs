@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use tenure_client::{Cancellation, Client, EndReason, Error, HeartbeatStatus, LeaseBuilder, LostReason, RunOutcome};
+use tenure_client::{Client, EndReason, Error, HeartbeatStatus, LeaseBuilder, LostReason, Term};
 
 use crate::{
     leases::client,
     sharing::{MINUTE, granted, queued, until},
 };
 use tenure_tests::{Cluster, wait::soon};
+use tenure_users::lead;
 
 const OFTEN: Duration = Duration::from_millis(50);
 
@@ -75,31 +76,37 @@ async fn release_names_its_successor_and_is_made_without_it() -> anyhow::Result<
 }
 
 #[tokio::test]
-async fn election_with_callbacks_stops_its_work_and_resigns() -> anyhow::Result<()> {
+async fn preempted_leader_stops_its_work_and_then_resigns() -> anyhow::Result<()> {
     let cluster = Cluster::one("sdk-election-yields").await?;
     let client = client(&cluster);
     let candidate = |holder: &str| client.election("db").holder(holder).duration(10 * MINUTE).retry_period(OFTEN);
     for drain in [MINUTE, Duration::ZERO] {
         let low = candidate("low").drain(drain).build()?;
-        let (tell, holder_at_the_end) = tokio::sync::oneshot::channel();
-        let reader = client.clone();
-        let work = async move |stop: Cancellation, _: u64| {
-            stop.cancelled().await;
-            tell.send(reader.get("db").await.map(|lease| lease.holder)).ok();
+        let (tell, mut ends) = tokio::sync::mpsc::unbounded_channel();
+        let work = |term: Term| {
+            let (tell, reader) = (tell.clone(), client.clone());
+            async move {
+                term.cancelled().await;
+                let holder = reader.get("db").await?.holder;
+                Ok(tell.send((holder, term.lease().lost_reason(), term.lease().yield_in()))?)
+            }
         };
+        let mut end = None;
+        let shutdown = async { end = ends.recv().await };
         let high = async {
             until(&client, "db", |lease| lease.holder == "low").await?;
-            anyhow::Ok(candidate("high").priority(1).preempt_after(Duration::ZERO).campaign().await?)
+            anyhow::Ok(lead(candidate("high").priority(1).preempt_after(Duration::ZERO).build()?).await?)
         };
-        let both = async { tokio::join!(low.run(std::future::pending(), work, || {}, |_| {}), high) };
-        let (outcome, high) = soon(both).await?;
-        match outcome? {
+        let (ended, high) = soon(async { tokio::join!(low.run_until(shutdown, work), high) }).await?;
+        ended?;
+        let (holder, lost, yield_in) = end.context("the work has not ended")?;
+        match lost {
             // Even without a drain time, a renewal in the same instant as the yield succeeds, and tells of it.
-            RunOutcome::Lost(LostReason::Yielded) => {}
-            RunOutcome::Lost(LostReason::Ended { reason: EndReason::Preempted }) => ensure!(drain.is_zero()),
-            other => anyhow::bail!("{other:?}"),
+            None => ensure!(yield_in.is_some()),
+            Some(LostReason::Ended { reason: EndReason::Preempted }) => ensure!(drain.is_zero()),
+            Some(other) => anyhow::bail!("{other:?}"),
         }
-        ensure!(holder_at_the_end.await?? == "low");
+        ensure!(holder == "low");
         high?.resign().await?;
     }
     cluster.passed()
