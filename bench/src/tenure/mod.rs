@@ -39,7 +39,7 @@ pub(crate) fn duration(length: Duration) -> anyhow::Result<Option<prost_types::D
     Ok(Some(length.try_into()?))
 }
 
-/// Returns the next numbered request id of this process, as an SDK makes it. Older servers take it as any other id.
+/// Returns the next numbered request id of this process, as an SDK makes it.
 pub(crate) fn request_id() -> String {
     static RANDOM: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     static REQUESTS: AtomicU64 = AtomicU64::new(0);

@@ -189,7 +189,7 @@ pub(crate) async fn acquire(
         Ok(lease) => lease,
         Err(Failed::Interrupted) => {
             // The caller gets no token, so nothing that this request was granted may be left.
-            let left = format!("any lease that it was granted runs out within {}", short(args.duration));
+            let left = format!("any lease that it was granted expires within {}", short(args.duration));
             leave::give_up(&place, &left, acquiring.give_up(), &mut signals).await;
             return Err(Failed::Interrupted);
         }
@@ -485,12 +485,12 @@ pub(crate) async fn release(
         Outcome::Released if has_successor => format!("{place} released; {}", held_now(lease)),
         Outcome::Released => format!("{place} released"),
         Outcome::AlreadyReleased => match ended(client, lease, args.token).await {
-            Some(EndReason::Released) => format!("{place} was released before"),
+            Some(EndReason::Released) => format!("{place} was already released"),
             Some(reason) => format!(
-                "{place} was not held any more: ownership had already ended ({})",
+                "{place} was no longer held: ownership had already ended ({})",
                 view::reason(reason).unwrap_or("UNKNOWN")
             ),
-            None => format!("{place} was not held any more"),
+            None => format!("{place} was no longer held"),
         },
         Outcome::Barred => {
             format!("{place}: this request has not arrived yet; if it does, it will not be granted")

@@ -239,7 +239,7 @@ impl Job<'_> {
     }
 
     async fn skip(&self) -> Result<(), Failed> {
-        const NOTHING: &str = "has no due time that waits";
+        const NOTHING: &str = "has no pending run to skip";
         let lease = self.get().await?;
         let left_out = match lease.job.as_ref().map(|job| cron::backlog(job, clock::now())) {
             Some(Ok(None)) => return self.print(&lease, NOTHING),
@@ -352,7 +352,7 @@ impl Job<'_> {
                 result.filter(|result| has_not_started(result))
             };
             match job.runners.iter().map(unstarted).collect::<Option<Vec<_>>>().as_deref() {
-                Some([]) => return Err(self.still_requested(&job, "has no runner any more")),
+                Some([]) => return Err(self.still_requested(&job, "no longer has a runner")),
                 Some([result, ..]) => {
                     return Err(self
                         .still_requested(&job, &result.message)

@@ -41,7 +41,7 @@ pub(crate) async fn revoke(client: &Client, printer: Printer, namespace: &str, a
     let (token, lease) = (answer.revoked_token, answer.lease.as_ref());
     let now = held_now(lease);
     if token == 0 {
-        return Err(Failed::Refused(format!("{place} has no such hold, so nothing was revoked: {now}")));
+        return Err(Failed::Refused(format!("{place} has no such holder, so nothing was revoked: {now}")));
     }
     match printer.output {
         Some(Output::Json | Output::Yaml) => {

@@ -64,7 +64,7 @@ pub(crate) async fn run(client: &Client, printer: Printer, namespace: &str, args
     let Some(lease) = answer.lease.as_ref().filter(|_| token != 0) else {
         let (name, now) = (&args.name, held_now(answer.lease.as_ref()));
         return Err(Failed::Refused(format!(
-            "{namespace}/{name} has no such hold, so nobody was asked to yield: {now}"
+            "{namespace}/{name} has no such holder, so no yield was requested: {now}"
         )));
     };
     let place = format!("{namespace}/{}", lease.name);

@@ -108,7 +108,7 @@ impl Runs {
     pub(crate) fn remarks(&self, lease: &v1::Lease) -> Vec<String> {
         let place = format!("{}/{}", lease.namespace, lease.name);
         let mut remarks = vec![match timestamp(lease.done_until.as_ref()) {
-            Some(time) => format!("{place} is done until {time}."),
+            Some(time) => format!("{place} has completed its runs up to {time}."),
             None if lease.results.is_some() => format!("{place} has not completed a scheduled run yet."),
             None => format!("{place} has no completed run yet."),
         }];

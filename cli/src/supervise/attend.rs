@@ -217,7 +217,7 @@ impl<'a> Attendant<'a> {
                 Action::Resume => self.child.resume(),
                 Action::AnnounceYield(_) | Action::AnnounceDrain(_) if self.rules.quiet => {}
                 Action::AnnounceYield(place) => {
-                    self.notes.say(format!("{place} is asked to yield, so the command gets TERM"));
+                    self.notes.say(format!("{place} was asked to yield, so the command receives SIGTERM"));
                 }
                 Action::AnnounceDrain(time) => {
                     self.notes.say(format!("{}: stopping; the command has {} to finish", self.place, short(time)));
@@ -307,7 +307,7 @@ impl<'a> Attendant<'a> {
     fn abandon(&mut self) -> Ended {
         self.look_for_survivors();
         let (cause, last_error) = self.cause().unwrap_or_default();
-        let why = format!("{cause}; the command could not be stopped, and a part of it still runs{last_error}");
+        let why = format!("{cause}; the command could not be stopped, and part of it is still running{last_error}");
         Ended::Stopped { why, is_gone: false }
     }
 
@@ -326,10 +326,10 @@ impl<'a> Attendant<'a> {
     fn outcome(&self, status: ExitStatus) -> Ended {
         let Some((cause, last_error)) = self.cause() else { return Ended::Held(status) };
         let how = match self.policy.outcome(clock::readings(), self.child.has_refused_kill()) {
-            Outcome::OutlastedKill => "could not be stopped in time, and has ended only now",
+            Outcome::OutlastedKill => "could not be stopped in time, and has only now exited",
             Outcome::Killed => "was killed",
-            Outcome::EndedByItself => "has ended",
-            Outcome::Terminated => "was stopped with TERM",
+            Outcome::EndedByItself => "has exited",
+            Outcome::Terminated => "was stopped with SIGTERM",
         };
         Ended::Stopped { why: format!("{cause}; the command {how}{last_error}"), is_gone: true }
     }

@@ -14,7 +14,7 @@ import tenure
 
 DURATION = 15
 # `tenure exec` needs no entry for a loss, because it exits.
-CLI_EVENTS = {"ELECTED": "ELECTED", "LOST": "LOST", "does not lead any more": "LOST"}
+CLI_EVENTS = {"ELECTED": "ELECTED", "LOST": "LOST", "is no longer the leader": "LOST"}
 Report = Callable[[str, object], None]
 
 

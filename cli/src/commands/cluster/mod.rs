@@ -237,7 +237,7 @@ fn summary(status: &StatusResponse) -> String {
     let policy =
         if status.policy_digest.is_empty() { String::new() } else { format!(", policy {}", status.policy_digest) };
     format!(
-        "cluster {}, raft leader {}, term {term}\n{leases} leases, {held} held, {waiters} waiting; lease clock {clock}, revision {}\n\
+        "cluster {}, Raft leader {}, term {term}\n{leases} leases, {held} held, {waiters} waiting; lease clock {clock}, revision {}\n\
          seen by node {}: applied {applied_index} of {last_log_index}, {watches} watches, version {version}{policy}\n",
         or_dash(&header.cluster_id),
         or_dash(&header.raft_leader_address),
@@ -401,7 +401,7 @@ mod tests {
         let printer = Printer::new(Some(Output::Table));
         assert_eq!(
             summary(&example()) + "\n" + &members(printer, &example().members, true),
-            "cluster c-1, raft leader 127.0.0.1:7400, term 3\n\
+            "cluster c-1, Raft leader 127.0.0.1:7400, term 3\n\
              5 leases, 2 held, 0 waiting; lease clock 1m1s, revision 7\n\
              seen by node 2: applied 89 of 90, 0 watches, version 0.1.0\n\
              \n\

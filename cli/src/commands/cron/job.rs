@@ -214,7 +214,7 @@ impl Job {
         }
         if let Some(done) = done_until.filter(|done| done.duration_since(clock::now()) > MAX_SKEW) {
             self.warn(&format!(
-                "warning: this machine's clock seems to be behind, because the run of {done} is done already"
+                "warning: this machine's clock seems to be behind, because the run of {done} is already completed"
             ));
         }
     }

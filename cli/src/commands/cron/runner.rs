@@ -211,9 +211,9 @@ impl Runner {
             } else if job.flags.is_retry_too_late(&self.record.seen(), run, job.now()) {
                 "; --start-within leaves no time for a retry"
             } else {
-                ", and is tried again"
+                ", and will be retried"
             };
-            job.warn(&format!("{run} has ended with exit code {}{why}{again}", result.code));
+            job.warn(&format!("{run} failed with exit code {}{why}{again}", result.code));
         } else if is_completed {
             job.say(&format!("{run} is completed"));
         }

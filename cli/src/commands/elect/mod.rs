@@ -135,7 +135,7 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
                     if let Err(failed) = duties.end() {
                         break Err(failed);
                     }
-                    note(&format!("this process does not lead any more: {reason}"));
+                    note(&format!("this process is no longer the leader: {reason}"));
                     shown.lost();
                     campaign.set(self::campaign(&election, &fitness, false, leadership.take().filter(|_| lasts)));
                 }

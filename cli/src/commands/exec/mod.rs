@@ -103,7 +103,7 @@ pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inher
     let hold = left();
     if let Err(failed) = let_go(client, leases, left, &mut signals).await {
         let ((why, hints), wanted) = (failed.lines(), if hold.is_zero() { "released" } else { "held on" });
-        note_with(&format!("the command has ended, but {place} could not be {wanted}: {why}"), &hints);
+        note_with(&format!("the command has exited, but {place} could not be {wanted}: {why}"), &hints);
     }
     match exit_code(status) {
         0 => Ok(()),
@@ -211,7 +211,7 @@ async fn conflict(client: &Client, place: &str, holder: &str, args: &ExecArgs, l
 }
 
 async fn leave(place: &str, args: &ExecArgs, asking: LeaseSetAttempt, signal: Signal, signals: &mut Signals) -> Failed {
-    let left = format!("any lease that it was granted runs out within {}", short(args.duration));
+    let left = format!("any lease that it was granted expires within {}", short(args.duration));
     leave::give_up(place, &left, asking.give_up(), signals).await;
     Failed::Reported(signalled(signal))
 }

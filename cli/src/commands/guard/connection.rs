@@ -82,7 +82,7 @@ async fn serve(stream: UnixStream, id: ConnectionId, guard: Arc<Guard>) {
     let connection = Connection { id, process, guard };
     if let Err(error) = connection.follow(reader, &exit).await {
         connection.guard.policy().lose_proof(&connection.process);
-        connection.guard.log.write(format!("cannot watch a process any more: {error}"));
+        connection.guard.log.write(format!("can no longer watch a process: {error}"));
     }
 }
 

@@ -234,7 +234,7 @@ impl Shard {
             let obstacle = may_not_have_started.then(|| obstacle(&site.args.command[0])).flatten();
             let result =
                 obstacle.map_or_else(|| results::of_status(status), |found| results::not_started(code, found.why));
-            return self.fail(site, &format!("{shard}: the command has ended with exit code {code}"), &result);
+            return self.fail(site, &format!("{shard}: the command exited with code {code}"), &result);
         }
         if may_not_have_started {
             let text = format!("the command for {shard} cannot be started (exit code {code}), so this worker has left");
@@ -245,6 +245,6 @@ impl Shard {
         let pause = earlier.map_or(MIN_BACKOFF, |(_, pause)| (pause * 2).min(MAX_BACKOFF));
         self.backoff = Some((clock::readings(), pause));
         site.notes
-            .say(format!("{shard}: the command has ended with exit code {code}, and starts again in {}", short(pause)));
+            .say(format!("{shard}: the command exited with code {code}, and restarts in {}", short(pause)));
     }
 }

@@ -196,7 +196,7 @@ impl Worker<'_> {
             if let Some((_, reason)) = shard.lease.loss() {
                 let (why, last_error) = split_loss(&reason);
                 let name = format!("{}:{}", self.site.place, shard.number);
-                self.site.notes.say(format!("{name} is lost ({why}); its command has ended{last_error}"));
+                self.site.notes.say(format!("{name} is lost ({why}); its command has exited{last_error}"));
             }
             let permits = Arc::clone(&self.permits);
             let release = async move {

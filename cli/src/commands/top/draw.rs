@@ -192,7 +192,7 @@ fn replicas(frame: &mut Frame<'_>, area: Rect, source: &Source<StatusResponse>) 
     let newest = status.members.iter().map(|member| member.matched_index).max().unwrap_or(0);
     let rows = status.members.iter().map(|member| {
         let role = match member.role() {
-            _ if member.is_raft_leader && status.progress_known => "raft leader",
+            _ if member.is_raft_leader && status.progress_known => "Raft leader",
             Role::Voter => "voter",
             Role::Learner | Role::Unspecified => "learner",
         };

@@ -74,7 +74,7 @@ fn assert_shows(model: &Model, texts: &[&str]) {
 #[test]
 fn a_small_screen_shows_who_lost_what_and_why() {
     let model = model(3, handed_over("job", "new"));
-    assert_shows(&model, &["HEALTHY", "1 raft leader", "3 voter", "1 Gone, 50 Ready", "Gone - silent"]);
+    assert_shows(&model, &["HEALTHY", "1 Raft leader", "3 voter", "1 Gone, 50 Ready", "Gone - silent"]);
     assert_shows(&model, &["job new HELD 40s - -", "0s job old new REVOKED"]);
     assert!(screen(&model, View::Leases, 120, 24).contains("1838470498952221"));
 }

@@ -119,7 +119,7 @@ async fn release_says_how_a_hold_has_ended_that_is_over() -> anyhow::Result<()> 
         run(&cluster, &["release", "job", "--token", token.trim()]).await?,
     ];
     ensure!(
-        twice[0].out == "default/job released\n" && twice[1].out == "default/job was released before\n",
+        twice[0].out == "default/job released\n" && twice[1].out == "default/job was already released\n",
         "{twice:?}"
     );
     cluster.passed()

@@ -93,7 +93,7 @@ async fn catching_up_begins_with_a_first_run_that_nobody_has_completed() -> anyh
     let runner = runner(&cluster, "@hourly", "job --catch-up all", "exit 3", None)?;
     let made = runs(&runner, 3).await?;
     ensure!(made[0] == first && are_in_steps(&made, 3600), "a failed run is completed, too: {made:?}");
-    runner.says("has ended with exit code 3").await?;
+    runner.says("failed with exit code 3").await?;
     stop(runner).await?;
     cluster.passed()
 }

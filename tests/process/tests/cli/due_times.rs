@@ -89,7 +89,7 @@ async fn backlog_is_skipped_and_a_request_taken_back_while_a_run_hangs() -> anyh
     let advice = waited.err.split('`').nth(1).and_then(|advice| advice.strip_prefix("tenure ")).context("no advice")?;
     ensure!(tenure(&cluster, advice, 0).await?.out.contains("has its request cancelled"));
     ensure!(tenure(&cluster, "jobs skip job", 0).await?.out.contains("the 3 runs from"));
-    ensure!(tenure(&cluster, "jobs skip job", 0).await?.out.contains("has no due time that waits"));
+    ensure!(tenure(&cluster, "jobs skip job", 0).await?.out.contains("has no pending run to skip"));
     ensure!(cluster.api().get("default", "job").await?.yield_in.is_none(), "the run goes on");
 
     tenure(&cluster, &format!("jobs cancel job --due {}", during["dueTime"].as_str().context("it runs")?), 0).await?;
@@ -212,7 +212,7 @@ async fn retry_is_announced_only_if_start_within_allows_it() -> anyhow::Result<(
         runner.says("exit code 7").await?;
         runner.signal(Signal::TERM)?;
         let log = runner.ended().await?.err;
-        ensure!(log.contains("is tried again") == is_retried, "{log}");
+        ensure!(log.contains("will be retried") == is_retried, "{log}");
         ensure!(log.contains("no time for a retry") != is_retried, "{log}");
     }
     cluster.passed()

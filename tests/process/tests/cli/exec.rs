@@ -221,7 +221,7 @@ async fn command_is_told_to_stop_and_then_killed_before_the_lease_can_be_somebod
     ensure!(last < killed + clock::nanos(duration), "it ran when somebody else could hold the lease");
     ensure!(terminated + 200_000_000 < last, "it had no time to stop by itself");
     let polite = polite.ended().await?.exited(122)?;
-    ensure!(polite.err.contains("the command was stopped with TERM"), "{polite:?}");
+    ensure!(polite.err.contains("the command was stopped with SIGTERM"), "{polite:?}");
     ensure!(judge(&[polite_file])?.last().context("it ran")?.to < last, "who listens has ended first");
 
     // The lease of a command that an operator ends may already belong to somebody else, so the command gets no time to

@@ -422,7 +422,7 @@ async fn timed_interrupted_attempt_ends_at_once_where_nothing_was_sent_and_at_th
         tool.signal(Signal::INT)?;
         let ended = tool.ended().await?.exited(130)?;
         ensure!(clock::since(begun) < Duration::from_secs(4), "{args:?} took {:?}: {ended:?}", clock::since(begun));
-        ensure!(ended.err.contains("runs out within 15s"), "{ended:?}");
+        ensure!(ended.err.contains("expires within 15s"), "{ended:?}");
     }
     Ok(())
 }

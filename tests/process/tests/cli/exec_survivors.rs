@@ -137,10 +137,10 @@ async fn work_that_outlives_its_lease_is_named_and_not_said_to_be_killed() -> an
         // The command ends with its work, or leaves when it is told to.
         let (_work, last_words) = if name == "deeper" {
             tool.signal(Signal::TERM)?;
-            (Some(work), "a part of it still runs")
+            (Some(work), "part of it is still running")
         } else {
             drop(work);
-            (None, "has ended only now")
+            (None, "has only now exited")
         };
         let ended = tool.ended().await?.exited(122)?;
         ensure!(ended.err.contains(last_words) && !ended.err.contains("was killed"), "{ended:?}");

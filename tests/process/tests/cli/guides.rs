@@ -85,7 +85,7 @@ async fn runner_of_the_guide_makes_up_the_last_report() -> anyhow::Result<()> {
     let table = run(&cluster, &history).await?.out;
     ensure!(table.lines().any(|row| row.contains(&format!("{due}   yes")) && row.ends_with("ok")), "{table}");
     let shown = run(&cluster, &get).await?.err;
-    ensure!(shown.contains("is done until") && shown.contains("'30 2 * * *' in Europe/Berlin"), "{shown}");
+    ensure!(shown.contains("has completed its runs up to") && shown.contains("'30 2 * * *' in Europe/Berlin"), "{shown}");
     ensure!(run(&cluster, &next).await?.out.lines().filter(|row| row.contains(" 02:30:00 ")).count() == 5);
     for (line, said) in [
         (pause, "is paused"),
@@ -93,7 +93,7 @@ async fn runner_of_the_guide_makes_up_the_last_report() -> anyhow::Result<()> {
         (now, "the result ok"),
         (resume, "is resumed"),
         (cancel, "no run to cancel"),
-        (skip, "no due time that waits"),
+        (skip, "no pending run to skip"),
         (ack, "no missed run to acknowledge"),
     ] {
         ensure!(run(&cluster, &line).await?.out.contains(said), "{line}");

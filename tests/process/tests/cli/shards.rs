@@ -197,7 +197,7 @@ async fn command_that_ends_is_restarted_and_one_that_fails_releases_its_shard() 
         column(&started[..3], 0).len() == 1 && started[3][0] > started[2][0] && started[0][1] == "1",
         "{started:?}"
     );
-    for said in ["exit code 0, and starts again in 250ms", "again in 500ms", "127; the shard is released"] {
+    for said in ["code 0, and restarts in 250ms", "restarts in 500ms", "127; the shard is released"] {
         worker.says(said).await?;
     }
     ensure!(tenure(&cluster, "history mail", 0).await?.err.contains("exit 127"));

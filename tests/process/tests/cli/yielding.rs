@@ -77,7 +77,7 @@ async fn yield_waits_for_a_bounded_time_and_renewals_tell_of_it() -> anyhow::Res
     let released = tenure(&cluster, &format!("release db --token {token} --to c"), 0).await?;
     ensure!(released.out.contains("c holds it now"), "{released:?}");
     let next = third.ended().await?.exited(0)?.out;
-    ensure!(tenure(&cluster, &format!("yield db --token {token}"), 1).await?.err.contains("has no such hold"));
+    ensure!(tenure(&cluster, &format!("yield db --token {token}"), 1).await?.err.contains("has no such holder"));
 
     let switchover = start(&cluster, "yield db --to b")?;
     switchover.says("is asked to yield").await?;

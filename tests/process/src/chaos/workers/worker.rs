@@ -33,7 +33,7 @@ pub enum Role {
     },
     /// A reader.
     Reader,
-    /// A writer, which asks as the clients of earlier releases do.
+    /// A writer, which asks for the whole lease.
     Writer,
     /// A writer that agrees to yield, and preempts those of a lower priority.
     Candidate {
