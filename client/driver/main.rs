@@ -13,8 +13,8 @@ use std::{
 
 use serde_json::{Value, json};
 use tenure_client::{
-    Acquired, Client, ElectionBuilder, HoldResult, LeaderElection, Lease, LeaseBuilder, LeaseState,
-    RequestYield, RunError, ShardGroup, Term, Tls,
+    Acquired, Client, ElectionBuilder, HoldResult, LeaderElection, Lease, LeaseBuilder, LeaseState, RequestYield,
+    RunError, ShardGroup, Term, Tls,
 };
 use tokio::{runtime::Builder, sync::mpsc, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;

@@ -92,8 +92,7 @@ async fn fetch(client: &Client, namespace: &str, args: &HistoryArgs) -> Result<v
             page_size: args.limit - u32::try_from(found.holds.len()).unwrap_or(0),
             page_token: found.next_page_token,
         };
-        let page =
-            client.raw().list_ended(request).await?;
+        let page = client.raw().list_ended(request).await?;
         found.holds.extend(page.holds);
         found.together.extend(page.together);
         found.incomplete |= page.incomplete;

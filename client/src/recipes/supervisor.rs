@@ -91,11 +91,7 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
         decision.error.map_or(Ok(decision.then), Err)
     }
 
-    async fn supervise(
-        &mut self,
-        lease: &Lease,
-        work: &mut WorkTask,
-    ) -> Decision {
+    async fn supervise(&mut self, lease: &Lease, work: &mut WorkTask) -> Decision {
         let election = self.election;
         let stop_time = election.duration - election.renew_deadline;
         let mut policy = TermPolicy::new(Settings { duration: election.duration, stop_time });
@@ -256,11 +252,7 @@ struct WorkTask {
 }
 
 impl WorkTask {
-    fn spawn<Work>(
-        lease: &Arc<Lease>,
-        running: Arc<RunningWork>,
-        start: impl FnOnce(Term) -> Work,
-    ) -> Self
+    fn spawn<Work>(lease: &Arc<Lease>, running: Arc<RunningWork>, start: impl FnOnce(Term) -> Work) -> Self
     where
         Work: Future<Output = WorkResult> + Send + 'static,
     {

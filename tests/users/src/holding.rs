@@ -64,7 +64,9 @@ impl<E: Environment> User<E> {
             .expect("the election has a name and a duration");
         while !self.environment.is_ending() {
             let give_up_after = self.between(500, 8_000);
-            let Ok(Ok(leadership)) = tokio::time::timeout(give_up_after, lead(election.clone())).await else { continue };
+            let Ok(Ok(leadership)) = tokio::time::timeout(give_up_after, lead(election.clone())).await else {
+                continue;
+            };
             let how_long = self.quickly(100, 3_000);
             self.believe(leadership.lease(), how_long, LOOK_EVERY).await;
             if self.rng.random_bool(0.7) {

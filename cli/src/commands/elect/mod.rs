@@ -17,8 +17,7 @@ use std::{pin::Pin, sync::Arc};
 use rustix::process::Signal;
 use serde::Serialize;
 use tenure_client::{
-    Client, ElectionBuilder, EndReason, Error, LeaderElection, LeaderState, LeaderWatch, Lease, LostReason,
-    StopCause,
+    Client, ElectionBuilder, EndReason, Error, LeaderElection, LeaderState, LeaderWatch, Lease, LostReason, StopCause,
 };
 use tokio::time::{Duration, Sleep, sleep};
 

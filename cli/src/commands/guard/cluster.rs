@@ -99,8 +99,7 @@ impl Cluster {
 
     /// Repeats the call until the cluster decides it. The caller limits the time.
     async fn abandon(&self, requests: &[Request]) -> Result<Vec<Fate>, Error> {
-        let item =
-            |Request { id, namespace, name, holder }| AbandonItem { namespace, name, holder, request_id: id };
+        let item = |Request { id, namespace, name, holder }| AbandonItem { namespace, name, holder, request_id: id };
         let request = AbandonRequest { items: requests.iter().cloned().map(item).collect() };
         let _turn = self.calls.acquire().await;
         loop {

@@ -141,10 +141,7 @@ mod tests {
             parse(line.to_string().as_bytes())
         };
         assert!(matches!(add("h"), Some(Message::Add(it)) if it.holder == "h"));
-        assert_eq!(
-            [add(""), add(&"h".repeat(257)), parse(b"{}"), parse(b"\xff")],
-            [None, None, None, None]
-        );
+        assert_eq!([add(""), add(&"h".repeat(257)), parse(b"{}"), parse(b"\xff")], [None, None, None, None]);
         assert_eq!(parse(br#"{"drop":"r"}"#), Some(Message::Drop("r".into())));
     }
 

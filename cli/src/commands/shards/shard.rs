@@ -244,7 +244,6 @@ impl Shard {
         let earlier = self.backoff.filter(|_| ran < MAX_BACKOFF);
         let pause = earlier.map_or(MIN_BACKOFF, |(_, pause)| (pause * 2).min(MAX_BACKOFF));
         self.backoff = Some((clock::readings(), pause));
-        site.notes
-            .say(format!("{shard}: the command exited with code {code}, and restarts in {}", short(pause)));
+        site.notes.say(format!("{shard}: the command exited with code {code}, and restarts in {}", short(pause)));
     }
 }

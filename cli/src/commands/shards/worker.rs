@@ -76,18 +76,7 @@ pub(crate) async fn shards(
     let (family, args, place) = (Family::adopt(), &args, &place);
     let worker = Worker {
         watchdog: Watchdog::new(Vec::new(), roster.clone()),
-        site: Site {
-            client,
-            place,
-            args,
-            rules,
-            inherited,
-            family,
-            roster,
-            notes,
-            ending: None,
-            failure: None,
-        },
+        site: Site { client, place, args, rules, inherited, family, roster, notes, ending: None, failure: None },
         group: Some(group),
         shards: Vec::new(),
         releases: JoinSet::new(),

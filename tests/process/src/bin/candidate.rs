@@ -4,7 +4,12 @@
 //!
 //! Usage: `candidate ENDPOINTS NAME LEASE_MS FILE`. It resigns at SIGTERM.
 
-use std::{fs::{File, OpenOptions}, io::Write as _, sync::Arc, time::Duration};
+use std::{
+    fs::{File, OpenOptions},
+    io::Write as _,
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use tenure_client::{Client, Term, WorkResult};

@@ -204,8 +204,9 @@ async fn killed_exec_leaves_a_guard_that_names_surviving_work_and_renews_its_lea
 pub(crate) async fn guard_of(tool: &Tool, but: Option<Pid>) -> anyhow::Result<Pid> {
     eventually(async || {
         let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", tool.pid().as_raw_nonzero()))?;
-        let is_guard =
-            |pid: &&str| fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|words| words.starts_with(b"tenure-watchdog"));
+        let is_guard = |pid: &&str| {
+            fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|words| words.starts_with(b"tenure-watchdog"))
+        };
         let guard = children.split_whitespace().find(is_guard).and_then(|pid| Pid::from_raw(pid.parse().ok()?));
         guard.filter(|guard| Some(*guard) != but).with_context(|| format!("no new guard among {children}"))
     })

@@ -85,7 +85,10 @@ async fn runner_of_the_guide_makes_up_the_last_report() -> anyhow::Result<()> {
     let table = run(&cluster, &history).await?.out;
     ensure!(table.lines().any(|row| row.contains(&format!("{due}   yes")) && row.ends_with("ok")), "{table}");
     let shown = run(&cluster, &get).await?.err;
-    ensure!(shown.contains("has completed its runs up to") && shown.contains("'30 2 * * *' in Europe/Berlin"), "{shown}");
+    ensure!(
+        shown.contains("has completed its runs up to") && shown.contains("'30 2 * * *' in Europe/Berlin"),
+        "{shown}"
+    );
     ensure!(run(&cluster, &next).await?.out.lines().filter(|row| row.contains(" 02:30:00 ")).count() == 5);
     for (line, said) in [
         (pause, "is paused"),

@@ -10,14 +10,7 @@ use tenure_tests::{
     v1::{self, job::State},
 };
 
-use crate::{
-    cron::{runner, runs, stop},
-    exec::becomes,
-    guides::install,
-    jobs::has_runners,
-    shards::{in_folder, worker},
-    sharing::tenure,
-};
+use crate::{exec::becomes, guides::install, jobs::has_runners, shards::in_folder, sharing::tenure};
 
 /// Hangs once for the file `hang`, and fails while there is the file `fail`.
 const RUN: &str = r#"rm hang 2>/dev/null && exec sleep 120; [ ! -e fail ] || exit 3; sleep 0.2"#;

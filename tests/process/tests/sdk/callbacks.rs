@@ -64,7 +64,8 @@ async fn callbacks_follow_each_term_and_each_leader_although_they_panic() -> any
         ensure!(third.holder == "me" && third.token > second.token, "{third:?}");
         Ok(())
     };
-    let (ended, disturbed) = soon(async { tokio::join!(election.run_until(shutdown.cancelled(), work), disturb) }).await?;
+    let (ended, disturbed) =
+        soon(async { tokio::join!(election.run_until(shutdown.cancelled(), work), disturb) }).await?;
     disturbed?;
     ended?;
     ensure!([events.try_recv()?, events.try_recv()?] == ["ended", "stopped"] && events.is_empty());

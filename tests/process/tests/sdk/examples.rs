@@ -9,17 +9,8 @@ use tenure_tests::{Cluster, Tool, binaries, clock, program::Program};
 use crate::test_server::{dev, text};
 
 /// The examples. Each has a test below.
-const EXAMPLES: [&str; 9] = [
-    "fencing",
-    "fencing_sqlite",
-    "heartbeat",
-    "lock",
-    "nodes",
-    "once",
-    "scheduler",
-    "semaphore",
-    "shards",
-];
+const EXAMPLES: [&str; 9] =
+    ["fencing", "fencing_sqlite", "heartbeat", "lock", "nodes", "once", "scheduler", "semaphore", "shards"];
 
 fn start(cluster: &Cluster, example: &str, args: &[&str]) -> anyhow::Result<Program> {
     Program::start(&binaries::examples()?.join(example), &cluster.endpoints(), cluster.dir(), args)

@@ -70,8 +70,9 @@ async fn responses_that_are_slower_than_a_claim_or_an_attempt_elect_a_leader() -
     let elect = async |name: &str, delay_ms| {
         let proxy = Proxy::start(server.endpoint()).await?;
         let token = api.grant(api::whole(name, "first")).await?.token;
-        let campaign =
-            async || anyhow::Ok(lead(Client::builder().endpoints([&proxy.addr]).build()?.election(name).build()?).await?);
+        let campaign = async || {
+            anyhow::Ok(lead(Client::builder().endpoints([&proxy.addr]).build()?.election(name).build()?).await?)
+        };
         let slow_down = async {
             eventually(async || (api.queue(name).await?.len() == 5).then_some(()).context("too few waiters")).await?;
             proxy.delay_answers(Duration::from_millis(delay_ms));
