@@ -28,10 +28,15 @@ pub(super) async fn finish_upgrade(client: &Client, printer: Printer) -> Result<
         )));
     }
     client.raw().set_limits(SetLimitsRequest { finish_upgrade: true, ..Default::default() }).await?;
+    // Just after a start, the survey may have reached no member.
+    let version = (version != 0).then_some(version);
     if printer.is_document() {
         return printer.document(&json!({ "clusterVersion": version }));
     }
-    printer.line(&format!("the cluster uses version {version}"))
+    match version {
+        Some(version) => printer.line(&format!("the cluster uses version {version}")),
+        None => printer.line("the upgrade is finished"),
+    }
 }
 
 pub(super) async fn limits(
