@@ -1,5 +1,7 @@
 //! The web console of Tenure: pages below `/ui` that the server renders, and a small script that keeps them current.
 //!
+//! The crate is internal to Tenure, and any release may change its API.
+//!
 //! A screen is rendered as a list of parts (`screens/`), once for all who look at it (`views.rs`). Each viewer gets the
 //! parts that its rights allow: all of them as a page (`page.rs`), and then those that change as events (`live.rs`).
 //!

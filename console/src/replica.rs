@@ -4,8 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use http::{Extensions, HeaderMap};
 use tenure_lease::{
-    Event, Hold, HoldFacts, Lease, LeaseKey, LeaseTime, Leases, QueuePlace, Terms, UnixMillis,
-    engine::{EventView, HoldNote, LeaseView},
+    EventView, Hold, HoldFacts, HoldNote, LeaseKey, LeaseRef, LeaseTime, LeaseView, Leases, QueuePlace, UnixMillis,
 };
 use tenure_proto::v1;
 /// A thing that a viewer may be allowed to do.
@@ -38,64 +37,21 @@ pub trait Replica: Send + Sync {
     /// Returns all leases.
     fn leases(&self) -> Leases;
     /// Tells whether Kubernetes clients elect a leader by a lease.
-    fn is_kubernetes_election(&self, _lease: &tenure_lease::LeaseRef<'_>) -> bool {
-        false
-    }
+    fn is_kubernetes_election(&self, lease: &LeaseRef<'_>) -> bool;
     /// Returns one lease with at most so many of its waiters. `None`: it does not exist.
     fn lease(&self, key: &LeaseKey, waiters: usize) -> Option<LeaseReport>;
-    /// Returns the same as [`Self::lease`], and what each of those waiters asks for at the same moment, with `true`
-    /// for a successor. Waiters that have no entry ask for the whole lease, without a priority.
-    fn lease_with_terms(&self, key: &LeaseKey, waiters: usize) -> Option<(LeaseReport, Vec<(Terms, bool)>)> {
-        self.lease(key, waiters).map(|report| (report, Vec::new()))
-    }
-    /// Returns at most so many holds of a lease, the newest first.
-    async fn history(&self, key: &LeaseKey, limit: usize) -> Vec<Hold>;
-    /// Returns the same as [`Self::history`], and the facts of each of those holds if they are known.
-    async fn history_with_facts(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>) {
-        (self.history(key, limit).await, Vec::new())
-    }
-    /// Returns the facts of each of the holds in a [`LeaseReport`], or none if they are not known.
-    fn hold_facts(&self, _key: &LeaseKey, _holds: &[Hold]) -> Vec<HoldFacts> {
-        Vec::new()
-    }
-    /// Returns the changes of all leases that the replica remembers, the oldest first, without renewals.
-    fn changes(&self) -> Vec<Arc<Event>> {
-        Vec::new()
-    }
-    /// Returns one lease with what is known of the work under it.
-    #[doc(hidden)]
-    fn view(&self, key: &LeaseKey) -> Option<LeaseView> {
-        self.lease(key, 0).map(|report| LeaseView::from_released(Arc::unwrap_or_clone(report.lease)))
-    }
-    /// Returns the same as [`Self::history_with_facts`], and the notes of those holds that have one.
-    #[doc(hidden)]
-    async fn history_with_notes(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>, Vec<HoldNote>) {
-        let (holds, facts) = self.history_with_facts(key, limit).await;
-        (holds, facts, Vec::new())
-    }
+    /// Returns at most so many holds of a lease, the newest first, and the facts and the note of each.
+    async fn history(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>, Vec<HoldNote>);
     /// Explains the ended holds among the newest `limit` holds of a lease, newest first, as `tenure why` does.
-    #[doc(hidden)]
-    async fn explanations(&self, _key: &LeaseKey, _limit: usize) -> Vec<v1::ExplainResponse> {
-        Vec::new()
-    }
-    /// Returns the same as [`Self::changes`], with what is known of the work.
-    #[doc(hidden)]
-    fn change_views(&self) -> Vec<EventView> {
-        Vec::new()
-    }
-    /// Returns the names of those that have lost their share, among so many workers of a group.
-    #[doc(hidden)]
-    fn workers_left_out(&self, _key: &LeaseKey, _limit: usize) -> Vec<Arc<str>> {
-        Vec::new()
-    }
+    async fn explanations(&self, key: &LeaseKey, limit: usize) -> Vec<v1::ExplainResponse>;
+    /// Returns the changes of all leases that the replica remembers, the oldest first, without renewals.
+    fn changes(&self) -> Vec<EventView>;
     /// Asks the members how they are.
     async fn cluster(&self) -> ClusterReport;
     /// Returns the origins at which browsers reach the consoles of the cluster, such as `https://tenure-1:7402`.
     fn origins(&self) -> Vec<String>;
     /// Returns the address at which the command line reaches this replica, for examples. `None`: it is not known.
-    fn endpoint(&self) -> Option<String> {
-        None
-    }
+    fn endpoint(&self) -> Option<String>;
     /// Returns the time by the wall clock.
     fn wall_time(&self) -> UnixMillis;
     /// Returns the time since any fixed moment. It never goes back.
@@ -127,23 +83,15 @@ pub trait Viewer: Send + Sync {
     /// The error of the call.
     async fn request_yield(
         &self,
-        _key: &LeaseKey,
-        _token: u64,
-        _drain: Option<Duration>,
-        _successor: Option<&str>,
-    ) -> Result<bool, Status> {
-        Err(Status::unimplemented("this server cannot ask a holder to yield"))
-    }
+        key: &LeaseKey,
+        token: u64,
+        drain: Option<Duration>,
+        successor: Option<&str>,
+    ) -> Result<bool, Status>;
     /// Changes a job by a call of the API. Returns false if there was nothing to change.
-    #[doc(hidden)]
-    async fn update_job(&self, _key: &LeaseKey, _action: v1::update_job_request::Action) -> Result<bool, Status> {
-        Err(Status::unimplemented("this server cannot change a job"))
-    }
+    async fn update_job(&self, key: &LeaseKey, action: v1::update_job_request::Action) -> Result<bool, Status>;
     /// Deletes a lease that is not in use, by a call of the API.
-    #[doc(hidden)]
-    async fn delete(&self, _key: &LeaseKey) -> Result<(), Status> {
-        Err(Status::unimplemented("this server cannot delete a lease"))
-    }
+    async fn delete(&self, key: &LeaseKey) -> Result<(), Status>;
 }
 
 /// A way to end a hold.
@@ -159,11 +107,13 @@ pub enum Ending {
 #[derive(Debug)]
 pub struct LeaseReport {
     /// The lease.
-    pub lease: Arc<Lease>,
+    pub lease: LeaseView,
     /// Its first waiters.
     pub queue: Vec<QueuePlace>,
     /// Its last few holds, the newest first.
     pub holds: Vec<Hold>,
+    /// The facts about each of those holds.
+    pub facts: Vec<HoldFacts>,
     /// The lease clock.
     pub clock: LeaseTime,
 }

@@ -1,10 +1,6 @@
 //! The screens, their addresses, and the rights that they need.
 
-use tenure_lease::{
-    InvalidName, LeaseKey, LeaseRef, LeaseState, SHARED_HOLDER, Selector,
-    engine::{Group, Kind},
-    split_sublease,
-};
+use tenure_lease::{Group, InvalidName, Kind, LeaseKey, LeaseRef, LeaseState, SHARED_HOLDER, Selector, split_sublease};
 use tonic::Status;
 
 use crate::{Replica, Right, Viewer, text};
@@ -73,7 +69,7 @@ fn has_label_of_election(lease: &LeaseRef<'_>) -> bool {
 }
 
 pub(crate) fn group(lease: &LeaseRef<'_>) -> Option<Group> {
-    lease.is_of_kind(Kind::Group).then(|| lease.view().group()).flatten()
+    lease.is_of_kind(Kind::Group).then(|| lease.to_lease().group()).flatten()
 }
 
 /// Returns the place of a node's condition in [`CONDITIONS`]. Nodes renew after a third of their duration at the

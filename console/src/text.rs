@@ -1,9 +1,6 @@
 //! Writes times, numbers and reasons for people.
 
-use tenure_lease::{
-    EndReason, LeaseState, UnixMillis,
-    engine::{HoldResult, JobState},
-};
+use tenure_lease::{EndReason, HoldResult, JobState, LeaseState, UnixMillis};
 pub(crate) use tenure_text::escape::shown;
 
 /// Returns the address of the screen of a lease. Names need no escaping.
@@ -98,7 +95,7 @@ pub(crate) const fn ending(reason: Option<EndReason>) -> (&'static str, &'static
         Some(EndReason::Reclaimed) => ("reclaimed", "Taken over under the same name."),
         Some(EndReason::Revoked) => ("revoked", "Revoked by an operator."),
         Some(EndReason::Unclaimed) => ("unclaimed", "Grant not claimed in time."),
-        Some(EndReason::PREEMPTED) => ("preempted", "Did not step down in time."),
+        Some(EndReason::Preempted) => ("preempted", "Did not step down in time."),
         Some(_) => ("ended", "No longer held."),
     }
 }

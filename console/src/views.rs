@@ -135,7 +135,7 @@ impl Views {
             Screen::Shards(filter) => Box::new(move |replica| groups::render(replica, &filter)),
             Screen::Schedules(filter) => Box::new(move |replica| schedules::render(replica, &filter)),
             Screen::Lease(key) => {
-                let (list, facts, notes) = self.replica.history_with_notes(&key, timeline::MAX_HOLDS).await;
+                let (list, facts, notes) = self.replica.history(&key, timeline::MAX_HOLDS).await;
                 let explanations = self.replica.explanations(&key, timeline::MAX_HOLDS).await;
                 Box::new(move |replica| lease::render(replica, &key, &Holds { list, facts, notes, explanations }))
             }

@@ -1,5 +1,7 @@
 //! The API of Tenure as HTTP and JSON.
 //!
+//! The crate is internal to Tenure, and any release may change its API.
+//!
 //! A [`Gateway`] translates each request to a call of the gRPC services in the same process, and their answer back. The
 //! routes are the `google.api.http` options of the protos.
 //!

@@ -1,7 +1,7 @@
 //! The Kubernetes API for Tenure's leases: `coordination.k8s.io/v1`, as kubectl, client-go and other clients speak it.
 //!
-//! This crate knows the public types of the lease table, and one trait that a server implements. It knows neither Raft
-//! nor gRPC. Everything but the routes is a pure function.
+//! The crate is internal to Tenure, and any release may change its API. It knows the types of the lease table, and one
+//! trait that the server implements. It knows neither Raft nor gRPC. Everything but the routes is a pure function.
 
 pub mod discovery;
 mod errors;

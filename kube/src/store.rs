@@ -1,8 +1,8 @@
 //! The lease table of a server, as this API uses it. A server implements [`Store`]; everything else in this crate works
 //! on it.
 //!
-//! The trait takes the public types of the lease table. It says nothing about Kubernetes, so a server needs to know
-//! nothing of it, and it names neither Raft nor gRPC.
+//! The trait takes the types of the lease table. It says nothing about Kubernetes, so a server needs to know nothing
+//! of it, and it names neither Raft nor gRPC.
 
 use std::{sync::Arc, time::Duration};
 
@@ -46,15 +46,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns what tells the processes behind a caller from others, as far as its credentials show that. It must be the
     /// same for all requests of one process.
-    fn origin(&self, caller: &Self::Caller) -> String {
-        self.user(caller).name
-    }
+    fn origin(&self, caller: &Self::Caller) -> String;
 
     /// Tells whether a request comes through a Kubernetes cluster, in which other objects can depend on leases and a
     /// garbage collector removes the finalizers `orphan` and `foregroundDeletion`.
-    fn has_garbage_collector(&self, _caller: &Self::Caller) -> bool {
-        false
-    }
+    fn has_garbage_collector(&self, caller: &Self::Caller) -> bool;
 
     /// Says why the caller may do something, or why not. It makes no record of the question.
     ///
@@ -66,9 +62,7 @@ pub trait Store: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns what is missing.
-    fn check(&self, caller: &Self::Caller, need: &Need<'_>) -> Result<(), String> {
-        self.explain(caller, need).map(drop)
-    }
+    fn check(&self, caller: &Self::Caller, need: &Need<'_>) -> Result<(), String>;
 
     /// Waits until [`Self::read`], [`Self::list`] and [`Self::watch`] show what is asked for.
     fn caught_up(&self, freshness: Freshness) -> impl Future<Output = Result<(), StoreError>> + Send;
@@ -92,35 +86,13 @@ pub trait Store: Send + Sync + 'static {
         caller: &Self::Caller,
     ) -> impl Future<Output = Result<(Vec<Arc<str>>, u64), StoreError>> + Send;
 
-    /// Has one command replicated, and returns its outcome. This API sends [`Command::Replace`] and [`Command::Delete`]
-    /// only. The leases in the outcome are complete, with their attachments.
-    fn submit(
-        &self,
-        caller: &Self::Caller,
-        command: Command,
-    ) -> impl Future<Output = Result<Outcome, StoreError>> + Send;
-
-    /// Decides on a change, and has it replicated unless it is a dry run. This API makes every change by this.
-    ///
-    /// The default checks the rights and calls [`Self::submit`]. A server whose holds belong to users, or that has limits
-    /// of its own, decides these here too.
+    /// Decides on a change, and has it replicated unless it is a dry run. This API sends [`Command::Replace`] and
+    /// [`Command::Delete`] only. The leases in the outcome are complete, with their attachments.
     fn change(
         &self,
         caller: &Self::Caller,
         change: Change<'_>,
-    ) -> impl Future<Output = Result<Decision, StoreError>> + Send {
-        async move {
-            for (need, right) in change.needs.iter().enumerate() {
-                if let Err(missing) = self.check(caller, right) {
-                    return Ok(Decision::RightMissing { need, missing });
-                }
-            }
-            if change.dry_run {
-                return Ok(Decision::OnlyTried);
-            }
-            self.submit(caller, change.command).await.map(Decision::Outcome)
-        }
-    }
+    ) -> impl Future<Output = Result<Decision, StoreError>> + Send;
 
     /// Opens a watch that shows every change after this revision. `None` stands for the revision at this moment.
     ///
@@ -148,7 +120,6 @@ pub trait Store: Send + Sync + 'static {
 
 /// A change of one lease that a caller asks for.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Change<'a> {
     /// The command, which has no effect unless the lease is still as it was read.
     pub command: Command,

@@ -7,7 +7,7 @@
 use std::{fs, io, sync::Arc, time::Instant};
 
 use tenure_lease::{
-    Acquire, Command, Entry, LeaseKey, LeaseTable, LeaseTime, Limits, RaftLeaderId, Renew, RenewItem, SessionId,
+    Acquire, Command, Entry, LeaseKey, LeaseTable, LeaseTime, Limits, RaftLeaderId, Renew, RenewItem, SessionId, Terms,
     UnixMillis,
 };
 
@@ -19,7 +19,7 @@ fn apply(table: &mut LeaseTable, now: u64, commands: Vec<Command>) -> tenure_lea
 }
 
 fn acquire(number: usize) -> Command {
-    Command::Acquire(Box::new(Acquire {
+    let acquire = Acquire {
         key: LeaseKey::trusted("default", format!("node-{number:08}")),
         holder: format!("node-{number:08}").into(),
         duration_ms: 40_000,
@@ -31,7 +31,8 @@ fn acquire(number: usize) -> Command {
         retention_ms: 3_600_000,
         labels: Arc::default(),
         annotations: Arc::default(),
-    }))
+    };
+    Command::Acquire(Box::new((acquire, Terms::default())))
 }
 
 fn resident_bytes() -> usize {

@@ -6,15 +6,15 @@
 use std::fs;
 
 use tenure_lease::{
-    LeaseKey, LeaseTable, Limits, RaftLeaderId, UnixMillis,
-    engine::{Attend, Command, Entry, JobAction, LeftOut, LeftOutReason, NextRun},
+    Attend, Command, Entry, JobAction, LeaseKey, LeaseTable, LeftOut, LeftOutReason, Limits, NextRun, RaftLeaderId,
+    UnixMillis,
 };
 
 const JOBS: usize = 40_000;
 const YEAR_MS: u64 = 365 * 86_400_000;
 
 fn apply(table: &mut LeaseTable, command: Command) {
-    table.execute(RaftLeaderId::default(), Entry { commands: vec![command], ..Entry::default() }, false);
+    table.apply(RaftLeaderId::default(), Entry { commands: vec![command], ..Entry::default() }, false);
 }
 
 /// Makes a job that has missed every second of so many years, each as one record.
@@ -39,7 +39,7 @@ fn make_job(table: &mut LeaseTable, name: &str, years: u64) {
         let if_due_time = Some(start_of(year));
         apply(table, update(Attend { left_out, if_period_revision, if_due_time, ..attend(0, year + 1) }));
     }
-    let missed = table.view_of(&key).and_then(|lease| Some(lease.work().account()?.missed));
+    let missed = table.get(&key).and_then(|lease| Some(lease.work().account()?.missed));
     assert_eq!(missed, Some(years * YEAR_MS / 1_000));
 }
 

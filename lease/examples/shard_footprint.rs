@@ -12,8 +12,8 @@ use std::{
 };
 
 use tenure_lease::{
-    Acquire, Applied, Command, Entry, LeaseKey, LeaseTable, LeaseTime, Limits, MAX_SHARDS, Options, RaftLeaderId,
-    Renew, RenewItem, SessionId, UnixMillis,
+    Acquire, Applied, Command, Entry, LeaseKey, LeaseTable, LeaseTime, Limits, MAX_SHARDS, RaftLeaderId, Renew,
+    RenewItem, SessionId, Terms, UnixMillis,
 };
 
 const SHARDS_PER_WORKER: u32 = 100;
@@ -21,11 +21,11 @@ const SESSION: SessionId = SessionId(1);
 /// The number of shards that fill the table's memory of recent events, whose size does not depend on that of a group.
 const WARM_UP_SHARDS: u32 = 40_000;
 
-fn apply(table: &mut LeaseTable, later_ms: u64, command: Command, options: Options) -> Applied {
+fn apply(table: &mut LeaseTable, later_ms: u64, command: Command) -> Applied {
     let now = table.clock().0 + later_ms;
     let commands = vec![command, Command::KeepSession { session: SESSION, close: false }];
     let entry = Entry { stamp: LeaseTime(now), wall: UnixMillis(now), commands, ..Entry::default() };
-    table.apply_with(RaftLeaderId::default(), entry, vec![options], false)
+    table.apply(RaftLeaderId::default(), entry, false)
 }
 
 fn join(table: &mut LeaseTable, name: &str, shards: u32, worker: u32) {
@@ -42,9 +42,7 @@ fn join(table: &mut LeaseTable, name: &str, shards: u32, worker: u32) {
         labels: Arc::default(),
         annotations: Arc::default(),
     };
-    let mut options = Options::default();
-    options.terms.shards = shards;
-    apply(table, 0, Command::Acquire(Box::new(acquire)), options);
+    apply(table, 0, Command::Acquire(Box::new((acquire, Terms { shards, ..Terms::default() }))));
 }
 
 /// Starts a group, whose workers claim each grant in the next entry. Returns the time that each entry took.
@@ -53,7 +51,7 @@ fn start_group(table: &mut LeaseTable, name: &str, shards: u32) -> Vec<Duration>
     let (mut items, mut times) = (Vec::new(), Vec::new());
     while times.is_empty() || !items.is_empty() {
         let (later_ms, start) = (if times.is_empty() { 2000 } else { 1 }, Instant::now());
-        let applied = apply(table, later_ms, Command::Renew(Renew { items }), Options::default());
+        let applied = apply(table, later_ms, Command::Renew(Renew { items }));
         times.push(start.elapsed());
         let claim = |token| RenewItem { token, duration_ms: None, key: None };
         items = applied.events.iter().map(|event| claim(event.lease.token)).collect();
@@ -74,7 +72,7 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     };
     let mut table = LeaseTable::new();
-    apply(&mut table, 0, Command::Bootstrap { counter_start: 1 << 50, limits: Limits::default() }, Options::default());
+    apply(&mut table, 0, Command::Bootstrap { counter_start: 1 << 50, limits: Limits::default() });
     start_group(&mut table, "warm-up", WARM_UP_SHARDS);
     assert!(table.watch_floor() > 1 << 50, "the memory of events is full");
 

@@ -7,7 +7,6 @@
 use std::sync::OnceLock;
 
 /// Tells whether this process makes the deliberate mistake with this name.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! bug {
     ($name:tt) => {

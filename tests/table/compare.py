@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that the lease table behaves exactly like that of an earlier commit, under every cluster version.
+"""Checks that the lease table behaves exactly like that of the previous release, under each of its cluster versions.
 
 It compiles the program in src/ against each table, runs both with the same seed, and compares all outcomes, events,
 notices, reads and snapshot bytes. It needs cargo and the history of git, and builds below the target folder.
@@ -19,15 +19,11 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 WORK = (ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target")).resolve() / "table-comparison"
 
-RELEASE_0_1_5 = "4de87a1b55435ae31b852d4ec98520aa9f823a11"
-BEFORE_RESTRUCTURING = "31fae5c228ac615db3c1f9dd62fa547accbf9278"
-# The commit that defines each cluster version. A table without a version has 0.
-REFERENCES = {
-    **dict.fromkeys(range(11), RELEASE_0_1_5),
-    11: BEFORE_RESTRUCTURING,
-}
-# Cargo.toml explains these.
-FEATURES = {RELEASE_0_1_5: "release-0-1-5,public-end-reasons", BEFORE_RESTRUCTURING: "public-end-reasons"}
+# Release 0.1.6, and the cluster versions that it defines. A table without a version has 0.
+REFERENCE = "72014b4825558234bcb60cd4f0d4f32d86853b28"
+VERSIONS = range(12)
+# Cargo.toml explains this.
+REFERENCE_FEATURE = "release-0-1-6"
 
 # Each of these deliberate bugs changes one rule. The comparison must notice it under this cluster version.
 CHANGED_RULES = {
@@ -58,8 +54,7 @@ name = "transcript-{name}"
 path = "{root}/tests/table/src/main.rs"
 
 [features]
-release-0-1-5 = []
-public-end-reasons = []
+{feature} = []
 
 [dependencies]
 hashbrown = {{ version = "{hashbrown[version]}", default-features = false }}
@@ -79,7 +74,8 @@ def build(name: str, table: Path, *options: str, rustflags: str = "") -> Path:
     package = WORK / name
     package.mkdir(parents=True, exist_ok=True)
     versions = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["dependencies"]
-    (package / "Cargo.toml").write_text(MANIFEST.format(name=name, table=table, root=ROOT, **versions))
+    manifest = MANIFEST.format(name=name, table=table, root=ROOT, feature=REFERENCE_FEATURE, **versions)
+    (package / "Cargo.toml").write_text(manifest)
     shutil.copy(ROOT / "Cargo.lock", package)
     target = WORK / ("build-with-bugs" if rustflags else "build")
     command = ["cargo", "build", "--quiet", "--release", "--target-dir", str(target), *options]
@@ -95,7 +91,7 @@ def build_reference(commit: str) -> Path:
     if archive.returncode != 0:
         sys.exit(f"commit {commit} is missing from this checkout: run `git fetch --unshallow`")
     subprocess.run(["tar", "--extract", "--directory", source], input=archive.stdout, check=True)
-    return build(commit[:7], source / "lease", "--features", FEATURES.get(commit, ""))
+    return build(commit[:7], source / "lease", "--features", REFERENCE_FEATURE)
 
 
 @dataclass(frozen=True)
@@ -144,29 +140,28 @@ def main() -> int:
     parser.add_argument("versions", type=int, nargs="*", help="the cluster versions to compare, by default all")
     arguments = parser.parse_args()
     seed: int = arguments.seed
-    versions: list[int] = arguments.versions or list(REFERENCES)
-    if unknown := set(versions) - REFERENCES.keys():
-        sys.exit(f"no commit defines cluster version {min(unknown)}: add it to REFERENCES in {__file__}")
+    versions: list[int] = arguments.versions or list(VERSIONS)
+    if unknown := set(versions) - set(VERSIONS):
+        sys.exit(f"{REFERENCE[:7]} does not define cluster version {min(unknown)}: change REFERENCE in {__file__}")
 
-    references = {commit: Table(build_reference(commit)) for commit in {REFERENCES[it] for it in versions}}
+    reference = Table(build_reference(REFERENCE))
     current = Table(build("current", ROOT / "lease"))
     with_bugs = build("current", ROOT / "lease", rustflags="--cfg tenure_bugs")
 
     def compare(version: int) -> bool:
-        commit = REFERENCES[version]
-        expected = references[commit].digests(version, seed, arguments.commands)
+        expected = reference.digests(version, seed, arguments.commands)
         episode = first_difference(expected, current.digests(version, seed, arguments.commands))
         if episode is not None:
-            print(f"version {version}: {explain(references[commit], current, version, seed, episode)}", flush=True)
+            print(f"version {version}: {explain(reference, current, version, seed, episode)}", flush=True)
             return False
         commands = sum(int(line.split()[1]) for line in expected)
-        print(f"version {version}: equal to {commit[:7]} for {commands} commands with seed {seed}", flush=True)
+        print(f"version {version}: equal to {REFERENCE[:7]} for {commands} commands with seed {seed}", flush=True)
         return True
 
     def notices(bug: str) -> bool:
         version = CHANGED_RULES[bug]
         # The seed is fixed, so that this needs no luck.
-        expected = references[REFERENCES[version]].digests(version, 1, 50_000)
+        expected = reference.digests(version, 1, 50_000)
         if Table(with_bugs).digests(version, 1, 50_000) != expected:
             print(f"{bug}: the table differs even without this bug", flush=True)
             return False

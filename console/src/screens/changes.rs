@@ -1,11 +1,9 @@
 //! The latest changes of holders: those of a namespace, and those of the subleases of one lease.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use maud::{Html, html};
-use tenure_lease::{
-    EndReason, Event, EventKind, LeaseKey, QUARANTINE_HOLDER, UnixMillis, engine::EventView, split_sublease,
-};
+use tenure_lease::{EndReason, Event, EventKind, EventView, LeaseKey, QUARANTINE_HOLDER, UnixMillis, split_sublease};
 
 use super::{badge, holder_of_hold, link, result, table};
 use crate::{screen::has_nodes, text};
@@ -15,7 +13,7 @@ const MAX_MOVES: usize = 30;
 
 /// Returns the newest change of holder of each lease, and the newest that was no release or plain grant. Subleases,
 /// nodes that join, and the runs of the leases in `jobs` would crowd out all others.
-pub(super) fn latest(changes: &[Arc<Event>], jobs: &BTreeSet<(&str, &str)>, namespace: &str, now: UnixMillis) -> Html {
+pub(super) fn latest(changes: &[EventView], jobs: &BTreeSet<(&str, &str)>, namespace: &str, now: UnixMillis) -> Html {
     let mut seen = BTreeSet::new();
     let shown = changes.iter().rev().filter(|change| {
         let lease = &change.lease;

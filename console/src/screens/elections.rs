@@ -39,7 +39,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let rows = html! {
         @for lease in &selection.page {
             @if let Some(report) = replica.lease(&LeaseKey::trusted(lease.key().0, lease.key().1), MAX_WAITERS) {
-                (row(&report, &Holds::recent(replica, &report), now, lease.is_unelected()))
+                (row(&report, &Holds::recent(&report), now, lease.is_unelected()))
             }
         }
     };

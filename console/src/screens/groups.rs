@@ -1,7 +1,7 @@
 //! The table of the groups that divide shards among their workers.
 
 use maud::{Html, html};
-use tenure_lease::{LeaseRef, engine::Group};
+use tenure_lease::{Group, LeaseRef};
 
 use super::{Selection, badge, link, nothing, table};
 use crate::{

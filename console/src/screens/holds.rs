@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use maud::{Html, html};
 use tenure_lease::{
-    EndReason, Hold, HoldFacts, LeaseKey, QUARANTINE_HOLDER, SHARED_HOLDER, UnixMillis,
-    engine::{HoldNote, HoldResult, PROCESS_DIED},
+    EndReason, Hold, HoldFacts, HoldNote, HoldResult, PROCESS_DIED, QUARANTINE_HOLDER, SHARED_HOLDER, UnixMillis,
 };
 use tenure_proto::v1;
 
 use super::{badge, holder_of_hold, why};
-use crate::{LeaseReport, Replica, text};
+use crate::{LeaseReport, text};
 
 /// Some holds in a row, the newest first.
 #[derive(Default)]
@@ -26,11 +25,9 @@ pub(crate) struct Holds {
 
 impl Holds {
     /// Returns the last few holds of a lease.
-    pub(super) fn recent(replica: &dyn Replica, LeaseReport { lease, holds, .. }: &LeaseReport) -> Self {
-        let key = LeaseKey::trusted(lease.namespace.clone(), lease.name.clone());
-        let view = replica.view(&key);
-        let notes = holds.iter().filter_map(|hold| view.as_ref()?.work().note(hold.token).cloned()).collect();
-        Self { list: holds.clone(), facts: replica.hold_facts(&key, holds), notes, ..Self::default() }
+    pub(super) fn recent(LeaseReport { lease, holds, facts, .. }: &LeaseReport) -> Self {
+        let notes = holds.iter().filter_map(|hold| lease.work().note(hold.token).cloned()).collect();
+        Self { list: holds.clone(), facts: facts.clone(), notes, ..Self::default() }
     }
 
     pub(super) fn note(&self, at: usize) -> Option<&HoldNote> {

@@ -1,10 +1,7 @@
 //! The top of the page of a job: its runs, how they went, its runners, and what a viewer can do.
 
 use maud::{Html, html};
-use tenure_lease::{
-    LeaseState, UnixMillis,
-    engine::{Account, Job, JobState, LeaseView, LeftOutOutcome, LeftOutReason},
-};
+use tenure_lease::{Account, Job, JobState, LeaseState, LeaseView, LeftOutOutcome, LeftOutReason, UnixMillis};
 
 use super::{holder, result, runs::Runs, table};
 use crate::{Right, part::Part, text, verb::JobVerb};

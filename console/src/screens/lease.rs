@@ -1,7 +1,7 @@
 //! One lease: its holder, its subleases, shards or runs, its data, its queue and its holds.
 
 use maud::{Html, html};
-use tenure_lease::{Labels, Lease, LeaseKey, Terms, UnixMillis, engine::LeaseView, split_sublease};
+use tenure_lease::{Labels, LeaseKey, LeaseView, UnixMillis, split_sublease};
 
 use super::{
     badge, changes, holder, holder_data,
@@ -19,39 +19,30 @@ const MAX_WAITERS: usize = 50;
 
 pub(crate) fn render(replica: &dyn Replica, key: &LeaseKey, history: &Holds) -> Vec<Part> {
     let lease_named = |name: &str| LeaseKey::trusted(key.namespace.clone(), name);
-    let (own, now) = (replica.lease_with_terms(key, MAX_WAITERS), replica.wall_time());
+    let (own, now) = (replica.lease(key, MAX_WAITERS), replica.wall_time());
     // A sublease has no queue, and shows that of its lease.
-    let whole =
-        split_sublease(&key.name).and_then(|(name, _)| replica.lease_with_terms(&lease_named(name), MAX_WAITERS));
-    let (report, line) = (own.as_ref().map(|(report, _)| report), whole.as_ref().or(own.as_ref()));
+    let whole = split_sublease(&key.name).and_then(|(name, _)| replica.lease(&lease_named(name), MAX_WAITERS));
+    let (report, line) = (own.as_ref(), whole.as_ref().or(own.as_ref()));
     // The section stays while a writer has its turn, so that nothing moves. Number 0 tells that there were readers.
     let was_shared = || replica.lease(&lease_named(&format!("{}:0", key.name)), 0).is_some();
     let is_shared = report.is_some_and(|report| report.lease.standing().is_placeholder || was_shared());
-    let view = replica.view(key);
-    let group = view.as_ref().and_then(LeaseView::group);
+    let view = report.map(|report| &report.lease);
+    let group = view.and_then(LeaseView::group);
     let subleases = (is_shared && group.is_none()).then(|| Subleases::of(&replica.leases(), key));
     let shards = group.map(|group| {
         let places = replica.lease(key, MAX_WORKERS).map(|report| report.queue).unwrap_or_default();
-        ShardMap::of(
-            &replica.leases(),
-            key,
-            group,
-            &places,
-            &replica.workers_left_out(key, if group.left_out > 0 { MAX_WORKERS } else { 0 }),
-        )
+        ShardMap::of(&replica.leases(), key, group, &places)
     });
-    let runs = report.and_then(|report| Runs::of(replica, report));
+    let runs = report.and_then(Runs::of);
 
     let both = report.zip(line);
     let summary = match (both, shards.as_ref().zip(group)) {
         (_, Some((shards, group))) => shards.summary(group),
-        (Some((report, (line, _))), None) => {
-            summary(report, line, &Holds::recent(replica, report), subleases.as_ref(), now)
-        }
+        (Some((report, line)), None) => summary(report, line, &Holds::recent(report), subleases.as_ref(), now),
         (None, None) => html! { p.card.empty { "This lease does not exist. It will appear here when it is created." } },
     };
-    let halves = both.map(|(report, (line, terms))| html! { (details(&report.lease)) (queue(line, terms)) });
-    let mut parts = vec![Part::new("", link_to_whole(key, line.is_some_and(|(line, _)| is_group(&line.lease))))];
+    let halves = both.map(|(report, line)| html! { (details(&report.lease)) (queue(line)) });
+    let mut parts = vec![Part::new("", link_to_whole(key, line.is_some_and(|line| is_group(&line.lease))))];
     parts.extend(job::parts(runs.as_ref(), now));
     parts.push(Part::new("", summary));
     let actionable = report.filter(|_| shards.is_none());
@@ -66,10 +57,10 @@ pub(crate) fn render(replica: &dyn Replica, key: &LeaseKey, history: &Holds) -> 
     // The only holds of a group are those of its placeholder.
     let past = html! {
         @if group.is_none() { (timeline::section(history, now)) }
-        @if is_shared || group.is_some() { (changes::of_subleases(&replica.change_views(), key, group.is_some(), now)) }
+        @if is_shared || group.is_some() { (changes::of_subleases(&replica.changes(), key, group.is_some(), now)) }
     };
     parts.extend([
-        job::deletion(view.as_ref().filter(|_| group.is_some() && runs.is_none())),
+        job::deletion(view.filter(|_| group.is_some() && runs.is_none())),
         Part::new("", subleases.map(|subleases| subleases.section(key)).unwrap_or_default()),
         Part::new("", shards.as_ref().map(|shards| shards.section(key)).unwrap_or_default()),
         Part::new("", shards.map(|shards| shards.failures(key, now)).unwrap_or_default()),
@@ -79,7 +70,7 @@ pub(crate) fn render(replica: &dyn Replica, key: &LeaseKey, history: &Holds) -> 
     parts
 }
 
-fn is_group(lease: &Lease) -> bool {
+fn is_group(lease: &LeaseView) -> bool {
     lease.standing().shards > 0
 }
 
@@ -138,7 +129,7 @@ fn summary(
     }
 }
 
-fn button(lease: &Lease, verb: Verb) -> Html {
+fn button(lease: &LeaseView, verb: Verb) -> Html {
     let (path, label) = (text::path(&lease.namespace, &lease.name), verb.label());
     html! {
         @if lease.standing().is_placeholder {
@@ -149,7 +140,7 @@ fn button(lease: &Lease, verb: Verb) -> Html {
     }
 }
 
-fn details(lease: &Lease) -> Html {
+fn details(lease: &LeaseView) -> Html {
     let pairs = |map: &Labels| html! { @for (key, value) in map { div { code { (key) "=" (text::shown(value)) } } } };
     let standing = lease.standing();
     html! {
@@ -170,17 +161,17 @@ fn details(lease: &Lease) -> Html {
                 dt { "Retention" } dd { (lease.retention_ms.map_or_else(|| "unlimited".to_owned(), text::span)) }
                 @if lease.number().is_none() {
                     dt { "Labels" } dd { (pairs(&lease.labels)) }
-                    dt { "Annotations" } dd { (pairs(&lease.own_annotations())) }
+                    dt { "Annotations" } dd { (pairs(&lease.annotations)) }
                 }
             }
         }
     }
 }
 
-fn queue(LeaseReport { lease, queue, .. }: &LeaseReport, terms: &[(Terms, bool)]) -> Html {
+fn queue(LeaseReport { lease, queue, .. }: &LeaseReport) -> Html {
     let is_group = is_group(lease);
     let has_shares =
-        (lease.standing().is_placeholder && !is_group) || terms.iter().any(|(terms, _)| terms.share.is_some());
+        (lease.standing().is_placeholder && !is_group) || queue.iter().any(|place| place.terms.share.is_some());
     html! {
         section {
             h2 {
@@ -190,11 +181,11 @@ fn queue(LeaseReport { lease, queue, .. }: &LeaseReport, terms: &[(Terms, bool)]
             div.card.pane tabindex="0" {
                 @if queue.is_empty() { span.muted { "No waiters." } }
                 ol {
-                    @for (at, place) in queue.iter().enumerate() {
-                        @let (terms, is_successor) = terms.get(at).copied().unwrap_or_default();
+                    @for place in queue {
+                        @let terms = place.terms;
                         li {
                             (holder(&place.holder))
-                            @if is_successor { " " (badge("successor")) }
+                            @if place.is_successor { " " (badge("successor")) }
                             @if let Some(asked) = terms.share { " " span.badge.shared { (share(asked)) } }
                             @else if has_shares { " " (badge("exclusive")) }
                             @if terms.priority != 0 { " " span.badge.priority { "priority " (terms.priority) } }

@@ -47,7 +47,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
 }
 
 fn row(replica: &dyn Replica, listed: &LeaseRef<'_>, clock: LeaseTime) -> Html {
-    let (lease, kind, group) = (&*listed.to_lease(), screen::kind(replica, listed), screen::group(listed));
+    let (lease, kind, group) = (&listed.to_lease(), screen::kind(replica, listed), screen::group(listed));
     let state = match kind {
         "job" => runs::states(replica, listed, replica.wall_time(), &mut 0).first().copied().map(text::job_state),
         _ => group.map(groups::state),

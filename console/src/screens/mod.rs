@@ -20,7 +20,7 @@ pub(crate) mod why;
 use std::borrow::Cow;
 
 use maud::{Html, html};
-use tenure_lease::{Lease, LeaseRef, LeaseState, LeaseTime, QUARANTINE_HOLDER, SHARED_HOLDER, engine::HoldResult};
+use tenure_lease::{HoldResult, LeaseRef, LeaseState, LeaseTime, LeaseView, QUARANTINE_HOLDER, SHARED_HOLDER};
 
 use crate::{
     screen::{Filter, has_nodes},
@@ -109,7 +109,7 @@ fn result(result: &HoldResult) -> Html {
 }
 
 /// Returns the present holder of a lease, or the number of those who share it.
-fn present_holder(lease: &Lease) -> Html {
+fn present_holder(lease: &LeaseView) -> Html {
     let standing = lease.standing();
     html! {
         @if standing.shards > 0 && standing.is_placeholder { (text::counted(standing.shards.into(), "shard")) }
@@ -128,7 +128,7 @@ fn holder_of_hold(name: &str) -> Html {
 }
 
 /// Returns the word for the state of a lease, which is also the class of its colour.
-fn status(lease: &Lease, clock: LeaseTime) -> &'static str {
+fn status(lease: &LeaseView, clock: LeaseTime) -> &'static str {
     let standing = lease.standing();
     match standing.yield_at {
         Some(time) if time > clock => "yielding",
@@ -142,7 +142,7 @@ fn status(lease: &Lease, clock: LeaseTime) -> &'static str {
 
 /// Returns a bar and words that count down to the end of a drain time, or else to the deadline. `after` follows the
 /// latter. A shared lease has neither.
-fn time_left(lease: &Lease, clock: LeaseTime, after: &str) -> Html {
+fn time_left(lease: &LeaseView, clock: LeaseTime, after: &str) -> Html {
     let standing = lease.standing();
     let deadline = lease.deadline.filter(|_| !standing.is_placeholder);
     html! {
@@ -157,7 +157,7 @@ fn time_left(lease: &Lease, clock: LeaseTime, after: &str) -> Html {
 }
 
 /// Returns the data of a holder as text.
-fn holder_data(lease: &Lease) -> Cow<'_, str> {
+fn holder_data(lease: &LeaseView) -> Cow<'_, str> {
     match std::str::from_utf8(&lease.holder_data) {
         Ok(data) => text::shown(data),
         Err(_) => lease.holder_data.escape_ascii().to_string().into(),

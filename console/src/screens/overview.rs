@@ -9,7 +9,7 @@ use std::{
 };
 
 use maud::{Html, html};
-use tenure_lease::{Event, LeaseKey, LeaseRef, LeaseState, Leases, UnixMillis, engine::JobState};
+use tenure_lease::{EventView, JobState, LeaseKey, LeaseRef, LeaseState, Leases, UnixMillis};
 
 use super::{
     badge,
@@ -104,7 +104,7 @@ struct Findings<'a> {
 }
 
 impl<'a> Findings<'a> {
-    fn of(replica: &dyn Replica, chosen: impl Iterator<Item = LeaseRef<'a>>, changes: &'a [Arc<Event>]) -> Self {
+    fn of(replica: &dyn Replica, chosen: impl Iterator<Item = LeaseRef<'a>>, changes: &'a [EventView]) -> Self {
         let (has_runs, now, mut found) = (runs::finder(changes), replica.wall_time(), Self::default());
         for lease in chosen {
             found.contended.among += u64::from(lease.state() == LeaseState::Held);
@@ -221,7 +221,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter, health: Part) -> Ov
             }
         }),
         found.failed.panel_if_used(&failed, |(), job| {
-            job.view().work().results.as_ref().map(|it| result(&it.last)).unwrap_or_default()
+            job.to_lease().work().results.as_ref().map(|it| result(&it.last)).unwrap_or_default()
         }),
         found.overdue.panel_if_used(&overdue, |(), job| {
             let overdue = Runs::look_up(replica, job).and_then(|runs| runs.overdue(now));

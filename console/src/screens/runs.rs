@@ -3,13 +3,12 @@
 //! The states are those of the job's record. Before cluster version 9, runners of 0.1.2 have none, so their holds and
 //! their holder data tell whether a run is overdue.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use maud::{Html, html};
 use serde_json::Value;
 use tenure_lease::{
-    Event, LeaseKey, LeaseRef, LeaseState, UnixMillis,
-    engine::{Job, JobState, Kind, LeaseView, LeftOutOutcome},
+    EventView, Job, JobState, Kind, LeaseKey, LeaseRef, LeaseState, LeaseView, LeftOutOutcome, UnixMillis,
 };
 
 use super::{badge, holder, holds::Holds};
@@ -21,12 +20,13 @@ const PATIENCE_MS: u64 = 60_000;
 pub(super) const MAX_EXAMINED: usize = 10_000;
 
 /// Returns the test of whether a lease has runs. Until one is completed, only its recent changes tell of them.
-pub(super) fn finder<'a>(changes: &'a [Arc<Event>]) -> impl Fn(&LeaseRef<'a>) -> bool {
-    let first_runs = changes.iter().map(|change| &*change.lease).filter(|lease| {
-        let standing = lease.standing();
+pub(super) fn finder<'a>(changes: &'a [EventView]) -> impl Fn(&LeaseRef<'a>) -> bool {
+    let first_runs = changes.iter().filter(|change| {
+        let standing = change.standing();
         standing.due_time.is_some() && standing.done_until.is_none()
     });
-    let begun: BTreeSet<(&str, &str)> = first_runs.map(|lease| (&*lease.namespace, &*lease.name)).collect();
+    let begun: BTreeSet<(&str, &str)> =
+        first_runs.map(|change| (&*change.lease.namespace, &*change.lease.name)).collect();
     move |lease| lease.is_of_kind(Kind::Job) || (lease.state() != LeaseState::Held && begun.contains(&lease.key()))
 }
 
@@ -42,7 +42,7 @@ pub(super) fn states(
     now: UnixMillis,
     examined: &mut usize,
 ) -> Vec<JobState> {
-    let view = lease.view();
+    let view = lease.to_lease();
     if !view.work().job.as_deref().is_some_and(knows_due_times) {
         *examined += 1;
         if *examined <= MAX_EXAMINED
@@ -66,10 +66,10 @@ pub(super) struct Runs {
 
 impl Runs {
     /// Returns `None` for a lease that has no runs.
-    pub(super) fn of(replica: &dyn Replica, report: &LeaseReport) -> Option<Self> {
-        let (holds, done_until) = (Holds::recent(replica, report), report.lease.standing().done_until);
-        let view = replica.view(&LeaseKey::trusted(report.lease.namespace.clone(), report.lease.name.clone()));
-        let has_record = view.as_ref().is_some_and(|view| view.work().job.is_some());
+    pub(super) fn of(report: &LeaseReport) -> Option<Self> {
+        let (holds, done_until) = (Holds::recent(report), report.lease.standing().done_until);
+        let view = Some(report.lease.clone());
+        let has_record = report.lease.work().job.is_some();
         (has_record || done_until.is_some() || holds.facts.iter().any(|facts| facts.due_time.is_some())).then(|| Self {
             holds,
             view,
@@ -80,7 +80,7 @@ impl Runs {
     }
 
     pub(super) fn look_up(replica: &dyn Replica, lease: &LeaseRef<'_>) -> Option<Self> {
-        Self::of(replica, &replica.lease(&LeaseKey::trusted(lease.key().0, lease.key().1), 0)?)
+        Self::of(&replica.lease(&LeaseKey::trusted(lease.key().0, lease.key().1), 0)?)
     }
 
     pub(super) fn job(&self) -> Option<&Job> {

@@ -2,13 +2,10 @@
 //!
 //! **Invariant**: the size of the map is bounded, whatever the number of shards and workers.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use maud::{Html, html};
-use tenure_lease::{
-    LeaseKey, Leases, QueuePlace, UnixMillis,
-    engine::{Group, Results},
-};
+use tenure_lease::{Group, LeaseKey, Leases, QueuePlace, Results, UnixMillis};
 
 use super::{badge, groups, holder, result, subleases, table};
 use crate::text;
@@ -54,16 +51,10 @@ pub(super) struct ShardMap {
 }
 
 impl ShardMap {
-    pub(super) fn of(
-        leases: &Leases,
-        key: &LeaseKey,
-        group: Group,
-        places: &[QueuePlace],
-        left_out: &[Arc<str>],
-    ) -> Self {
+    pub(super) fn of(leases: &Leases, key: &LeaseKey, group: Group, places: &[QueuePlace]) -> Self {
         let failures =
             subleases::all(leases, key).filter(|(number, _)| *number < group.shards).filter_map(|(number, shard)| {
-                Some((number, shard.view().work().results.clone().filter(|results| results.failures > 0)?))
+                Some((number, shard.to_lease().work().results.clone().filter(|results| results.failures > 0)?))
             });
         let failing = if group.failing > 0 { failures.collect() } else { BTreeMap::new() };
         let (mut by_name, mut is_held) = (BTreeMap::<&str, Worker>::new(), vec![false; group.shards as usize]);
@@ -78,9 +69,7 @@ impl ShardMap {
         for place in places {
             let worker = by_name.entry(&place.holder).or_default();
             worker.is_attached = worker.is_attached.max(Some(place.is_attached));
-        }
-        for name in left_out {
-            by_name.entry(name).or_default().is_left_out = true;
+            worker.is_left_out |= group.left_out > 0 && place.is_left_out;
         }
         by_name.values_mut().for_each(|worker| worker.shards.sort_unstable());
         let mut workers: Vec<_> = by_name.into_iter().map(|(name, worker)| (name.to_owned(), worker)).collect();

@@ -2,10 +2,8 @@
 //!
 //! **Invariant**: the size of the tiles is bounded, whatever the number of holders.
 
-use std::sync::Arc;
-
 use maud::{Html, html};
-use tenure_lease::{Lease, LeaseKey, LeaseRef, LeaseState, LeaseTime, Leases, Share, split_sublease};
+use tenure_lease::{LeaseKey, LeaseRef, LeaseState, LeaseTime, LeaseView, Leases, Share, split_sublease};
 
 use super::{badge, holder, status, time_left};
 use crate::text;
@@ -15,7 +13,7 @@ const MAX_TILES: usize = 60;
 /// The held subleases of a lease at one moment.
 pub(super) struct Subleases {
     /// The first ones, in the order of holder and number.
-    first: Vec<Arc<Lease>>,
+    first: Vec<LeaseView>,
     count: u64,
     /// The sum of all weights.
     used: u64,
@@ -78,7 +76,7 @@ pub(super) fn all<'a>(leases: &'a Leases, key: &'a LeaseKey) -> impl Iterator<It
     })
 }
 
-fn tile(sublease: &Lease, clock: LeaseTime) -> Html {
+fn tile(sublease: &LeaseView, clock: LeaseTime) -> Html {
     let (word, weight) = (status(sublease, clock), sublease.standing().share.map_or(1, |share| share.weight));
     html! {
         li {

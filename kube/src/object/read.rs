@@ -115,8 +115,7 @@ pub(super) fn with_annotations(
     if lease.annotations.is_empty() {
         return write(&mut ours);
     }
-    let own = lease.own_annotations();
-    let others = pairs(&own).filter(|(key, _)| !is_read_only(key));
+    let others = pairs(&lease.annotations).filter(|(key, _)| !is_read_only(key));
     let all: BTreeMap<&str, &str> = others.chain(ours).collect();
     write(&mut all.into_iter());
 }

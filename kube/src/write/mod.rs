@@ -287,15 +287,17 @@ impl<S: Store> Write<'_, S> {
             let Some(change) = change else { return self.without_effect(next?) };
             let Some(outcome) = self.send(change).await? else { return self.without_effect(next?) };
             match outcome {
-                Outcome::Put { lease } if read.lease.is_none() => return Ok(Written::Created(State::Real(lease))),
+                Outcome::Put { lease } if read.lease.is_none() => {
+                    return Ok(Written::Created(State::Real(lease.plain)));
+                }
                 Outcome::Put { lease } => {
                     if let Some(turn) = turn {
                         let took = Duration::from_millis(store.now().wall_clock.0.saturating_sub(begun_ms));
                         turn.end(took, store.random());
                     }
-                    return Ok(Written::Changed(State::Real(lease)));
+                    return Ok(Written::Changed(State::Real(lease.plain)));
                 }
-                Outcome::Deleted { lease } => return Ok(Written::Deleted(State::Real(lease))),
+                Outcome::Deleted { lease } => return Ok(Written::Deleted(State::Real(lease.plain))),
                 Outcome::Refused(Refusal::Changed { current: 0 } | Refusal::NotFound) => {
                     store.caught_up(Freshness::Linearizable).await?;
                 }

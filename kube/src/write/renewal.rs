@@ -59,12 +59,12 @@ impl<S: Store> Write<'_, S> {
             key: self.key.clone(),
             if_renew_revision: lease.renew_revision,
             labels: Arc::clone(&lease.labels),
-            annotations: lease.own_annotations(),
+            annotations: lease.annotations.clone(),
             attachment: Some(Arc::new(renewal.attachment)),
             hold: HoldChange::Renew { duration_ms: hold_ms(renewal.duration_seconds.into()) },
         }));
         Ok(match self.send(Change::new(command, vec![need])).await? {
-            Some(Outcome::Put { lease }) => Some(Written::Changed(State::Real(lease))),
+            Some(Outcome::Put { lease }) => Some(Written::Changed(State::Real(lease.plain))),
             Some(Outcome::Refused(refusal @ Refusal::HeldByAnother { .. })) => {
                 return Err(errors::refused(&refusal, &self.key.name));
             }

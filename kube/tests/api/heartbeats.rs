@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_kube::{Settings, object::ExpiredHolder};
-use tenure_lease::{Acquire, Command, LeaseKey, Revoke};
+use tenure_lease::{Acquire, Command, LeaseKey, Revoke, Terms};
 
 use crate::client::Client;
 
@@ -57,7 +57,7 @@ async fn kubelet_takes_a_lease_that_somebody_else_has_made() {
     assert_eq!(beat(&client, nodes, "node-1").await, held);
 
     let client = Client::new();
-    client.table.apply(Command::Acquire(Box::new(Acquire {
+    let acquire = Acquire {
         key: LeaseKey::trusted(nodes, "node-1"),
         holder: "agent".into(),
         duration_ms: 40_000,
@@ -69,7 +69,8 @@ async fn kubelet_takes_a_lease_that_somebody_else_has_made() {
         retention_ms: 3_600_000,
         labels: Default::default(),
         annotations: Default::default(),
-    })));
+    };
+    client.table.apply(Command::Acquire(Box::new((acquire, Terms::default()))));
     for _ in 0..2 {
         client.table.advance(Duration::from_secs(41));
         assert_eq!(beat(&client, nodes, "node-1").await, held);

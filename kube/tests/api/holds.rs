@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tenure_kube::store::Freshness;
-use tenure_lease::{Acquire, Command, LeaseKey, LeaseState, Outcome};
+use tenure_lease::{Acquire, Command, LeaseKey, LeaseState, Outcome, Terms};
 
 use crate::client::Client;
 
@@ -118,7 +118,7 @@ async fn anybody_may_release_as_client_go_and_others_do() {
 #[tokio::test]
 async fn holder_from_grpc_is_protected_and_shown_like_any_other() {
     let client = Client::new();
-    let granted = client.table.apply(Command::Acquire(Box::new(Acquire {
+    let acquire = Acquire {
         key: LeaseKey::trusted("default", "job"),
         holder: "grpc".into(),
         duration_ms: 2_500,
@@ -130,7 +130,8 @@ async fn holder_from_grpc_is_protected_and_shown_like_any_other() {
         retention_ms: 3_600_000,
         labels: Default::default(),
         annotations: Default::default(),
-    })));
+    };
+    let granted = client.table.apply(Command::Acquire(Box::new((acquire, Terms::default()))));
     let Outcome::Granted { lease, .. } = granted else { panic!("{granted:?}") };
     let shown = client.expect(200, "GET leases/job", "").await;
     assert_eq!(

@@ -12,8 +12,8 @@ use http::request::Parts;
 use parking_lot::Mutex;
 use tenure_kube::{
     store::{
-        Filter, Freshness, LeaseRead, ListedAt, Listing, Need, News, Query, RequestKind, Rest, Store, StoreError,
-        Subscription, User, Verb,
+        Change, Decision, Filter, Freshness, LeaseRead, ListedAt, Listing, Need, News, Query, RequestKind, Rest, Store,
+        StoreError, Subscription, User, Verb,
     },
     table::Now,
 };
@@ -105,7 +105,7 @@ impl Table {
         let wall = UnixMillis(WALL_START + stamp.0);
         let entry = Entry { proposer: LEADER, stamp, wall, commands, senders: Vec::new() };
         let applied = state.table.apply(LEADER, entry, true);
-        state.events.extend(applied.events);
+        state.events.extend(applied.events.into_iter().map(|event| event.plain));
         drop(state);
         self.0.changed.notify_waiters();
         applied.outcomes
@@ -154,7 +154,7 @@ impl Table {
     }
 
     pub(crate) fn lease(&self, name: &str) -> Option<Arc<Lease>> {
-        self.0.state.lock().table.get(&LeaseKey::trusted("default", name))
+        self.0.state.lock().table.get(&LeaseKey::trusted("default", name)).map(|lease| lease.plain)
     }
 
     fn fault(&self) -> Result<(), StoreError> {
@@ -195,6 +195,10 @@ impl Store for Table {
         caller.clone()
     }
 
+    fn origin(&self, caller: &User) -> String {
+        caller.name.clone()
+    }
+
     fn has_garbage_collector(&self, caller: &User) -> bool {
         caller.name == "user:cluster"
     }
@@ -204,6 +208,10 @@ impl Store for Table {
             return Err("no role allows it".to_owned());
         }
         Ok("role everything allows it".to_owned())
+    }
+
+    fn check(&self, caller: &User, need: &Need<'_>) -> Result<(), String> {
+        self.explain(caller, need).map(drop)
     }
 
     async fn caught_up(&self, freshness: Freshness) -> Result<(), StoreError> {
@@ -225,7 +233,11 @@ impl Store for Table {
         if let Some(read) = state.behind.as_ref().filter(is_meant) {
             return read.clone();
         }
-        LeaseRead { lease: state.table.get(key), revision: state.table.revision(), clock: state.table.clock() }
+        LeaseRead {
+            lease: state.table.get(key).map(|lease| lease.plain),
+            revision: state.table.revision(),
+            clock: state.table.clock(),
+        }
     }
 
     fn list(&self, _: &User, query: Query) -> TableListing {
@@ -256,13 +268,21 @@ impl Store for Table {
         Ok((found, leases.revision()))
     }
 
-    async fn submit(&self, _: &User, command: Command) -> Result<Outcome, StoreError> {
+    async fn change(&self, caller: &User, change: Change<'_>) -> Result<Decision, StoreError> {
+        for (need, right) in change.needs.iter().enumerate() {
+            if let Err(missing) = self.check(caller, right) {
+                return Ok(Decision::RightMissing { need, missing });
+            }
+        }
+        if change.dry_run {
+            return Ok(Decision::OnlyTried);
+        }
         self.fault()?;
         let before = self.0.state.lock().interfering.pop();
         if let Some(other) = before {
             self.apply(other);
         }
-        Ok(self.apply(command))
+        Ok(Decision::Outcome(self.apply(change.command)))
     }
 
     fn watch(&self, _: &User, _: Filter, after: Option<u64>) -> Result<TableSubscription, StoreError> {
@@ -316,7 +336,7 @@ impl Listing for TableListing {
         let matching = self.leases.matching(self.next..end, &self.query.selector);
         let mut taken = matching.filter(|(_, lease)| lease.renew_revision > changed_after).map(|(place, lease)| {
             next = place + 1;
-            lease
+            lease.plain
         });
         let mut ended = false;
         let result = work(
@@ -372,7 +392,7 @@ impl TableSubscription {
         if std::mem::take(&mut self.renewals_missed) {
             let expired = |compacted: tenure_lease::Compacted| StoreError::Expired { floor: compacted.floor };
             let events = state.table.events_after(after).map_err(expired)?;
-            let events = events.into_iter().map(News::Event);
+            let events = events.into_iter().map(|event| News::Event(event.plain));
             return Ok(events.chain([News::RenewalsMissed { after, through }]).collect());
         }
         let new = state.events.iter().filter(|event| event.revision > after);

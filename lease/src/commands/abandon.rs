@@ -7,11 +7,7 @@ use crate::{
     core::{context::Context, handover, holds::Trigger, ownership, release},
     index::slots::Slot,
     shards::{self, SearchBudget},
-    types::{
-        ReleaseOutcome,
-        digest::RequestKey,
-        engine::{AbandonedRequest, EndReason, HoldResult, Outcome, PROCESS_DIED},
-    },
+    types::{AbandonedRequest, EndReason, HoldResult, Outcome, PROCESS_DIED, ReleaseOutcome, digest::RequestKey},
 };
 
 /// Limits the work of one command on shards. The remaining shards expire at their deadlines.

@@ -8,10 +8,7 @@ use crate::{
         holds::{self, Trigger},
         ownership, queue,
     },
-    types::{
-        Delete, EventKind, Refusal, WaiterId,
-        engine::{EndReason, NoticeKind, Outcome},
-    },
+    types::{Delete, EndReason, EventKind, NoticeKind, Outcome, Refusal, WaiterId},
 };
 
 pub(super) fn delete(cx: &mut Context<'_>, delete: &Delete) -> Result<Outcome, Refusal> {

@@ -10,10 +10,7 @@ use crate::{
     },
     index::{request::RequestOptions, tail::Tail},
     store::Store,
-    types::{
-        Acquire, COUNTER_END, Limits, Refusal, Terms,
-        engine::{Command, Outcome},
-    },
+    types::{Acquire, COUNTER_END, Command, Limits, Outcome, Refusal, Terms},
 };
 
 /// Tells whether a command runs before the timers of its entry. These are the commands by which a client keeps or gives

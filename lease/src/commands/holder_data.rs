@@ -2,7 +2,7 @@
 
 use crate::{
     core::{context::Context, expiry, renew},
-    types::{Refusal, SetData, Usage, engine::Outcome},
+    types::{Outcome, Refusal, SetData, Usage},
 };
 
 pub(super) fn set(cx: &mut Context<'_>, set: &SetData) -> Result<Outcome, Refusal> {

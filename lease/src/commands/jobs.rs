@@ -5,10 +5,7 @@ use crate::{
     index::{request::RequestOptions, slots::Slot},
     jobs, shards,
     store::{NewLease, Store},
-    types::{
-        EventKind, LeaseKey, Refusal, Terms, Usage,
-        engine::{Complete, EndReason, JobAction, Outcome},
-    },
+    types::{Complete, EndReason, EventKind, JobAction, LeaseKey, Outcome, Refusal, Terms, Usage},
 };
 
 /// Returns the options of a request for the next run of a job's record.

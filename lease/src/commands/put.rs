@@ -17,9 +17,8 @@ use crate::{
     },
     store::{NewLease, Store},
     types::{
-        EventKind, Labels, Put, PutHold, Refusal, Usage,
+        EventKind, Labels, Outcome, Put, PutHold, Refusal, Usage,
         digest::{RequestKey, put_fingerprint},
-        engine::Outcome,
     },
 };
 

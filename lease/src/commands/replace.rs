@@ -18,10 +18,7 @@ use crate::{
         usage::{attachment_bytes, bytes_of, holder_bytes},
     },
     store::{NewLease, Store},
-    types::{
-        Attachment, EventKind, HoldChange, Refusal, Replace, Usage,
-        engine::{EndReason, Outcome},
-    },
+    types::{Attachment, EndReason, EventKind, HoldChange, Outcome, Refusal, Replace, Usage},
 };
 
 /// Tells whether a replace runs before the timers of its entry, like the commands that only renew or release.

@@ -8,7 +8,7 @@ use crate::{
     },
     index::usage::holder_bytes,
     store::sublease_key,
-    types::{Refusal, SHARED_HOLDER, Share, Usage, engine::Outcome},
+    types::{Outcome, Refusal, SHARED_HOLDER, Share, Usage},
 };
 
 /// Grants, queues or denies a new request for a share of a lease.

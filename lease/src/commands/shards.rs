@@ -8,10 +8,7 @@ use crate::{
     },
     index::slots::Slot,
     shards,
-    types::{
-        LeaseKey, Refusal, SHARED_HOLDER, WaiterId,
-        engine::{EndReason, NoticeKind, Outcome},
-    },
+    types::{EndReason, LeaseKey, NoticeKind, Outcome, Refusal, SHARED_HOLDER, WaiterId},
 };
 
 pub(super) fn join(cx: &mut Context<'_>, request: &NewRequest<'_>) -> Result<Outcome, Refusal> {

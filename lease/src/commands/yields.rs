@@ -2,10 +2,7 @@
 
 use crate::{
     core::{context::Context, expiry, handover, ownership, queue, yields},
-    types::{
-        Refusal, ReleaseOutcome,
-        engine::{Outcome, Yield},
-    },
+    types::{Outcome, Refusal, ReleaseOutcome, Yield},
 };
 
 pub(super) fn ask_to_yield(cx: &mut Context<'_>, request: &Yield) -> Result<Outcome, Refusal> {

@@ -15,9 +15,8 @@ use crate::{
     },
     store::NewLease,
     types::{
-        Acquire, LeaseKey, Refusal, Usage, WaiterId,
+        Acquire, EndReason, LeaseKey, Outcome, Refusal, Usage, WaiterId,
         digest::{Numbered, RequestKey},
-        engine::{EndReason, Outcome},
     },
 };
 

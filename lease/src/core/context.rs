@@ -7,8 +7,8 @@ use crate::{
     index::slots::Slot,
     store::{NewLease, Store},
     types::{
-        Event, EventKind, Hold, Labels, LeaseKey, Sender, SessionId, UnixMillis, WaiterId,
-        engine::{Applied, LeaseView, Notice, NoticeKind},
+        Applied, Event, EventKind, Hold, Labels, LeaseKey, LeaseView, Notice, NoticeKind, Sender, SessionId,
+        UnixMillis, WaiterId,
     },
 };
 

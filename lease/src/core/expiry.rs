@@ -6,7 +6,7 @@
 use super::{context::Context, handover, holds::Trigger, queue};
 use crate::{
     index::slots::Slot,
-    types::engine::{EndReason, NoticeKind},
+    types::{EndReason, NoticeKind},
 };
 
 /// Ends a hold whose deadline has passed, and passes the lease to its next waiter.

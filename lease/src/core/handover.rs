@@ -31,10 +31,7 @@ use crate::{
         timer::{Timer, TimerKind},
     },
     store::Store,
-    types::{
-        EventKind, Hold, LeaseTime, WaiterId,
-        engine::{EndReason, LeaseView, NoticeKind},
-    },
+    types::{EndReason, EventKind, Hold, LeaseTime, LeaseView, NoticeKind, WaiterId},
 };
 
 /// The next thing that must happen to a lease.

@@ -14,10 +14,7 @@ use crate::{
         view,
     },
     store::Store,
-    types::{
-        EventKind, Hold, LeaseTime,
-        engine::{ClosedHold, EndReason, LeaseView},
-    },
+    types::{ClosedHold, EndReason, EventKind, Hold, LeaseTime, LeaseView},
 };
 
 /// The time within which a waiter must **claim** its grant, by renewing it for the first time.

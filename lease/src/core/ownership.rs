@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{
     index::slots::{HoldKind, Slot},
     store::Store,
-    types::{LeaseKey, Refusal, engine::EndReason},
+    types::{EndReason, LeaseKey, Refusal},
 };
 
 /// Tells whether a principal may renew or release the newest hold of a lease.

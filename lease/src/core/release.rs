@@ -10,9 +10,9 @@ use crate::{
     index::{queue::Waiter, request::RequestId, slots::Slot},
     store::Store,
     types::{
-        LeaseKey, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke, WaiterId,
+        EndReason, HoldResult, LeaseKey, NoticeKind, Outcome, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke,
+        WaiterId,
         digest::{ANY_FINGERPRINT, RequestKey},
-        engine::{EndReason, HoldResult, NoticeKind, Outcome},
     },
 };
 

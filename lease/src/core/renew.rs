@@ -9,11 +9,7 @@ use super::{context::Context, handover, ownership};
 use crate::{
     index::slots::Slot,
     store::Store,
-    types::{
-        LeaseKey, Renew, RenewItem,
-        engine::{EndReason, Lost, Outcome, RenewResult},
-        split_sublease,
-    },
+    types::{EndReason, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult, split_sublease},
 };
 
 /// The number of slots that are looked up before the first of them is changed. With a million leases, each lookup

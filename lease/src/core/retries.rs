@@ -11,11 +11,7 @@ use crate::{
         slots::{Claim, Slot},
     },
     store::Store,
-    types::{
-        Acquire, LeaseKey, Refusal, SessionId, WaiterId,
-        digest::ANY_FINGERPRINT,
-        engine::{NoticeKind, Outcome},
-    },
+    types::{Acquire, LeaseKey, NoticeKind, Outcome, Refusal, SessionId, WaiterId, digest::ANY_FINGERPRINT},
 };
 
 /// Returns the outcome of a retry, or `None` if the request is new. A known id with other parameters is rejected.

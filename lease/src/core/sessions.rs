@@ -12,7 +12,7 @@ use crate::{
         queue::Presence,
         slots::{Claim, Slot},
     },
-    types::{Detach, SessionId, WaiterId, engine::EndReason},
+    types::{Detach, EndReason, SessionId, WaiterId},
 };
 
 /// Keeps a session alive. If it had lapsed, its waiters are attached again, and are granted the leases that are free.

@@ -10,7 +10,7 @@ use super::{context::Context, holds};
 use crate::{
     index::{grant::Grant, slots::Slot},
     store::{NewLease, sublease_key},
-    types::{Hold, LeaseKey, engine::LeaseView},
+    types::{Hold, LeaseKey, LeaseView},
 };
 
 /// The time for which a free sublease is kept, with its history.

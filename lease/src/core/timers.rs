@@ -3,10 +3,7 @@
 use super::{context::Context, expiry, handover, queue, sessions};
 use crate::{
     index::{slots::Slot, timer::TimerKind},
-    types::{
-        EventKind, SessionId, WaiterId,
-        engine::{EndReason, NoticeKind},
-    },
+    types::{EndReason, EventKind, NoticeKind, SessionId, WaiterId},
 };
 
 /// Runs the timers that are due, earliest first, until the entry has used up its steps.

@@ -7,10 +7,7 @@ use super::context::Context;
 use crate::{
     index::slots::{HoldKind, Slot},
     store::Store,
-    types::{
-        LeaseTime,
-        engine::{Command, Outcome},
-    },
+    types::{Command, LeaseTime, Outcome},
 };
 
 /// Asks the holder to yield after the drain time, as a change of its own. An earlier yield time stays.

@@ -11,10 +11,7 @@ use crate::{
     index::{grant::Grant, queue::Waiter, request::RequestOptions, slots::Slot},
     jobs, shards,
     store::Store,
-    types::{
-        LeaseKey, LeaseTime, UnixMillis, WaiterId,
-        engine::{EndReason, HoldResult, Outcome},
-    },
+    types::{EndReason, HoldResult, LeaseKey, LeaseTime, Outcome, UnixMillis, WaiterId},
 };
 
 /// Admission.

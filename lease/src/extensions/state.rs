@@ -7,7 +7,7 @@ use crate::{
     jobs::Jobs,
     shards::Shards,
     store::Store,
-    types::{UnixMillis, engine::HoldResult},
+    types::{HoldResult, UnixMillis},
 };
 
 /// The commands of an extension use its field directly. The core uses only the hooks.

@@ -292,7 +292,7 @@ impl EndedQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::engine::EndReason;
+    use crate::types::EndReason;
 
     const ONE: NamespaceKey = NamespaceKey(1);
     const OTHER: NamespaceKey = NamespaceKey(2);

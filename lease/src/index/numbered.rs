@@ -13,9 +13,8 @@ use std::{
 
 use super::{blocks::Blocks, request::Ended};
 use crate::types::{
-    LeaseTime,
+    EndReason, LeaseTime,
     digest::{NamespaceKey, NumberMap, Numbered, RequestKey},
-    engine::EndReason,
 };
 
 /// The largest number of holds to remember one by one.

@@ -2,10 +2,7 @@
 
 use std::{num::NonZeroU64, sync::Arc};
 
-use crate::types::{
-    Hold, HoldFacts, UnixMillis,
-    engine::{EndReason, Work},
-};
+use crate::types::{EndReason, Hold, HoldFacts, UnixMillis, Work};
 
 /// What outlasts the holds of a lease. With the counts of its `Arc` it has 48 bytes, which the allocator would also take for
 /// the holds alone.
@@ -46,7 +43,7 @@ impl PastHold {
             token: hold.token,
             acquire_time: hold.acquire_time,
             end_time,
-            end_reason: EndReason::from_public(hold.end_reason?, hold.token),
+            end_reason: hold.end_reason?,
             end_revision: hold.end_revision,
             due_time: facts.due_time.and_then(|due| NonZeroU64::new(due.0)),
             is_done: facts.is_done,
@@ -61,7 +58,7 @@ impl PastHold {
             token: self.token,
             acquire_time: self.acquire_time,
             end_time: Some(self.end_time),
-            end_reason: Some(self.end_reason.to_public()),
+            end_reason: Some(self.end_reason),
             end_revision: self.end_revision,
         }
     }

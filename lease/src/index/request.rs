@@ -3,9 +3,8 @@
 use std::cmp::Reverse;
 
 use crate::types::{
-    Acquire, LeaseTime, Terms, WaiterId,
+    Acquire, EndReason, LeaseTime, Terms, WaiterId,
     digest::{self, ANY_FINGERPRINT, NO_NAMESPACE, NamespaceKey, Numbered, RequestKey},
-    engine::EndReason,
 };
 
 /// The digests by which the table recognises a retry of a request.

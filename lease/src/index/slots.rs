@@ -15,9 +15,7 @@ use super::{
     request::{RequestId, RequestOptions},
 };
 use crate::types::{
-    Attachment, Labels, LeaseTime, Selector, SessionId, UnixMillis, WaiterId,
-    engine::{Kind, Work},
-    split_sublease,
+    Attachment, Kind, Labels, LeaseTime, Selector, SessionId, UnixMillis, WaiterId, Work, split_sublease,
 };
 
 /// The number of hot parts in a chunk. Together with the counts of its `Arc`, such a chunk fills 4 KiB, which is what

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, fmt};
 
-use crate::types::{Event, engine::EventView};
+use crate::types::{Event, EventView};
 
 /// The largest number of events that are kept.
 pub(crate) const MAX_EVENTS: usize = 32_768;

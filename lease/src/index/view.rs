@@ -1,13 +1,11 @@
-//! The public form of a lease and of its hold, made from the parts that a slot has.
+//! Makes the copies of a lease and of its hold that the table returns, from the parts that a slot has.
 
 use super::{
     past::PastHold,
     slots::{Cold, Hot},
 };
 use crate::types::{
-    Hold, HoldFacts, Lease, LeaseState, LeaseTime, Standing, UnixMillis,
-    digest::uid,
-    engine::{EndReason, LeaseView},
+    EndReason, Hold, HoldFacts, Lease, LeaseState, LeaseTime, LeaseView, Standing, UnixMillis, digest::uid,
 };
 
 pub(crate) const fn state(hot: &Hot) -> LeaseState {
@@ -82,7 +80,7 @@ pub(crate) fn present_hold(hot: &Hot, cold: &Cold) -> Option<Hold> {
 /// Returns the public record of a hold that ends in the change `revision`.
 pub(crate) fn ended_hold(hot: &Hot, cold: &Cold, reason: EndReason, wall: UnixMillis, revision: u64) -> Hold {
     let hold = present_hold(hot, cold).expect("only a held lease has a hold to end");
-    Hold { end_time: Some(wall), end_reason: Some(reason.to_public()), end_revision: revision, ..hold }
+    Hold { end_time: Some(wall), end_reason: Some(reason), end_revision: revision, ..hold }
 }
 
 /// Returns the facts about the present hold of a lease. No due time that is done is granted, so one that is done now was

@@ -6,10 +6,7 @@
 use super::state::JobEditor;
 use crate::{
     index::view,
-    types::{
-        UnixMillis,
-        engine::{EndReason, HoldResult, Job, LeftOut, LeftOutOutcome, LeftOutReason, NextRun},
-    },
+    types::{EndReason, HoldResult, Job, LeftOut, LeftOutOutcome, LeftOutReason, NextRun, UnixMillis},
 };
 
 /// The latest time that a run can have, in the year 4999. It is the limit of a run for which nobody has named one.

@@ -6,10 +6,7 @@ use super::state::JobEditor;
 use crate::{
     index::{slots::Slot, view},
     store::Store,
-    types::{
-        Refusal, UnixMillis,
-        engine::{Attend, HoldResult, JobAction, Kind, NextRun, Period, RunId},
-    },
+    types::{Attend, HoldResult, JobAction, Kind, NextRun, Period, Refusal, RunId, UnixMillis},
 };
 
 /// Checks that a lease, which need not exist, accepts an action. If the action stores new schedules, returns their

@@ -6,10 +6,7 @@
 use std::sync::Arc;
 
 use super::state::JobEditor;
-use crate::types::{
-    UnixMillis,
-    engine::{Complete, EndReason, HoldResult, NextRun},
-};
+use crate::types::{Complete, EndReason, HoldResult, NextRun, UnixMillis};
 
 impl JobEditor<'_> {
     /// Counts the hold of a run that has just begun, if the record has that run.

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::types::{
-    UnixMillis,
-    engine::{Attempts, Attend, Job, NextRun, Period, Runner},
-};
+use crate::types::{Attempts, Attend, Job, NextRun, Period, Runner, UnixMillis};
 
 const MAX_PERIODS: usize = 8;
 const MAX_RUNNERS: usize = 16;

@@ -3,7 +3,7 @@
 use crate::{
     index::{request::RequestOptions, slots::Slot, view},
     store::Store,
-    types::{LeaseKey, UnixMillis, engine::Job},
+    types::{Job, LeaseKey, UnixMillis},
 };
 
 /// Tells whether a request is for a run that will not be granted. `slot` is its lease, if that exists.

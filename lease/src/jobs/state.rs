@@ -15,10 +15,7 @@ use crate::{
         slots::{Cold, Hot, Slot},
     },
     store::Store,
-    types::{
-        Refusal, UnixMillis, WaiterId,
-        engine::{Account, HoldResult, Job},
-    },
+    types::{Account, HoldResult, Job, Refusal, UnixMillis, WaiterId},
 };
 
 /// The waiters for the runs of one lease, by whether they follow the job's record, and then by their due times.

@@ -14,11 +14,7 @@ use crate::{
         slots::{Claim, Slot},
     },
     store::{Store, sublease_key},
-    types::{
-        LeaseKey, LeaseTime, Terms, UnixMillis, WaiterId,
-        digest::NamespaceKey,
-        engine::{EndReason, HoldResult},
-    },
+    types::{EndReason, HoldResult, LeaseKey, LeaseTime, Terms, UnixMillis, WaiterId, digest::NamespaceKey},
 };
 
 /// The time for which a group waits for further workers after a join, so that those that start together move nothing.

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     index::slots::Slot,
     store::Store,
-    types::{LeaseTime, WaiterId, engine::EndReason},
+    types::{EndReason, LeaseTime, WaiterId},
 };
 
 /// The first and the longest pause of a shard.

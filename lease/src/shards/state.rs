@@ -15,7 +15,7 @@ use crate::{
         slots::Slot,
     },
     store::{Store, sublease_key},
-    types::{WaiterId, engine::LeaseView},
+    types::{LeaseView, WaiterId},
 };
 
 /// Each map has its groups by the slot of their lease.

@@ -1,6 +1,7 @@
 //! Frozen tables and their versioned file format. The format is little-endian and written by hand; equal tables give
 //! equal bytes.
 
+mod encodings;
 mod format;
 mod frozen;
 mod read;
@@ -96,7 +97,6 @@ impl LeaseTable {
 
     /// Tells whether a difference in [`Self::state_hash`] proves a fault. It does not while the table remembers requests of
     /// the first release, whose order depends on the snapshot from which a replica has started.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_comparable_hash(&self) -> bool {
         self.store.ended.knows_all_namespaces()

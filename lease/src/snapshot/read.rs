@@ -31,10 +31,9 @@ use crate::{
     store::{Rules, Store},
     table::LeaseTable,
     types::{
-        Attachment, COUNTER_END, Event, EventKind, Hold, HoldFacts, Lease, LeaseState, LeaseTime, Limits, SessionId,
-        Share, Terms, WaiterId,
+        Attachment, COUNTER_END, Event, EventKind, EventView, Hold, HoldFacts, Lease, LeaseState, LeaseTime, LeaseView,
+        Limits, SessionId, Share, Terms, WaiterId,
         digest::{NO_NAMESPACE, NamespaceKey, Numbered, uid},
-        engine::{EndReason, EventView, LeaseView},
     },
 };
 
@@ -347,12 +346,12 @@ impl Reader<'_> {
     fn ended(&mut self, store: &Store) -> Result<Ended> {
         let request = self.request()?;
         let token = self.revision(store.counter)?;
-        let reason = self.reason()?.ok_or(RestoreError::Damaged("an ended request has no end reason"))?;
+        let reason = self.reason(token)?.ok_or(RestoreError::Damaged("an ended request has no end reason"))?;
         Ok(Ended {
             namespace: NO_NAMESPACE,
             request,
             token,
-            reason: EndReason::from_public(reason, token),
+            reason,
             fingerprint: self.u64()?,
             ended_at: LeaseTime(self.u64()?),
         })
@@ -436,7 +435,7 @@ impl Reader<'_> {
             7 => EventKind::Deleted,
             _ => return Err(RestoreError::Damaged("an event has an unknown kind")),
         };
-        let mut lease = LeaseView::from_released(self.lease()?);
+        let mut lease = LeaseView::from_encoded(self.lease()?);
         lease.work = self.of_work()?;
         let (ended, previous_labels) = (self.optional(Self::hold)?, self.optional(Self::labels)?);
         Ok(lease.map(|lease| Arc::new(Event { revision, kind, lease, ended, previous_labels })))
@@ -487,13 +486,14 @@ impl Reader<'_> {
     }
 
     fn hold(&mut self) -> Result<Hold> {
+        let (principal, holder, token) = (self.principal()?, self.text()?, self.u64()?);
         Ok(Hold {
-            principal: self.principal()?,
-            holder: self.text()?,
-            token: self.u64()?,
+            principal,
+            holder,
+            token,
             acquire_time: self.wall()?,
             end_time: self.optional(Self::wall)?,
-            end_reason: self.reason()?,
+            end_reason: self.reason(token)?,
             end_revision: self.u64()?,
         })
     }

@@ -47,9 +47,10 @@ impl<'a> Reader<'a> {
         if self.format == FORMAT_WITHOUT_PRINCIPALS { Ok(None) } else { self.optional(Self::shared_text) }
     }
 
-    pub(super) fn reason(&mut self) -> Result<Option<EndReason>> {
+    /// Reads the end reason of the hold or the request with this token.
+    pub(super) fn reason(&mut self, token: u64) -> Result<Option<EndReason>> {
         let number = self.u8()?;
-        let reason = EndReason::from_number(number);
+        let reason = EndReason::from_stored(number, token);
         check(number == 0 || reason.is_some(), "an end reason is unknown")?;
         Ok(reason)
     }

@@ -16,11 +16,8 @@ use crate::{
     jobs::DeletedPause,
     shards::{GroupHealth, Part, Phase, ShardHealth, WorkerHealth},
     types::{
-        LeaseTime, UnixMillis, WaiterId,
-        engine::{
-            Account, Attempts, HoldNote, HoldResult, Job, LeaseView, LeftOut, LeftOutOutcome, LeftOutReason, NextRun,
-            Period, Results, Runner, Work,
-        },
+        Account, Attempts, HoldNote, HoldResult, Job, LeaseTime, LeaseView, LeftOut, LeftOutOutcome, LeftOutReason,
+        NextRun, Period, Results, Runner, UnixMillis, WaiterId, Work,
     },
 };
 

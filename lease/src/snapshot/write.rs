@@ -23,9 +23,8 @@ use crate::{
         slots::{Cold, Hot},
     },
     types::{
-        Attachment, Hold, Labels, Lease, LeaseState,
+        Attachment, EndReason, EventView, Hold, Labels, LeaseState, LeaseView,
         digest::{Numbered, RequestKey},
-        engine::EventView,
     },
 };
 
@@ -257,7 +256,7 @@ fn options(w: &mut impl Write, format: u32, options: &RequestOptions) -> Result<
 fn ended(w: &mut impl Write, ended: &Ended) -> Result<()> {
     request(w, ended.request)?;
     u64(w, ended.token)?;
-    u8(w, ended.reason.to_public() as u8)?;
+    u8(w, ended.reason.to_stored())?;
     u64(w, ended.fingerprint)?;
     u64(w, ended.ended_at.0)
 }
@@ -265,17 +264,17 @@ fn ended(w: &mut impl Write, ended: &Ended) -> Result<()> {
 fn event(w: &mut impl Write, format: u32, event: &EventView) -> Result<()> {
     u64(w, event.revision)?;
     u8(w, event.kind as u8)?;
-    lease(w, format, &event.lease().released())?;
+    lease(w, format, &event.lease())?;
     of_work(w, format, &event.work)?;
     optional(w, event.ended.as_ref(), |w, ended| hold(w, format, ended))?;
     optional(w, event.previous_labels.as_ref(), |w, one| labels(w, one))
 }
 
-fn lease(w: &mut impl Write, format: u32, lease: &Lease) -> Result<()> {
+fn lease(w: &mut impl Write, format: u32, lease: &LeaseView) -> Result<()> {
     text(w, &lease.namespace)?;
     text(w, &lease.name)?;
     labels(w, &lease.labels)?;
-    labels(w, &lease.annotations)?;
+    labels(w, &lease.encoded_annotations())?;
     let state = match lease.state {
         LeaseState::Free => 1,
         LeaseState::Held => 2,
@@ -307,7 +306,7 @@ fn hold(w: &mut impl Write, format: u32, hold: &Hold) -> Result<()> {
     u64(w, hold.token)?;
     wall(w, &hold.acquire_time)?;
     optional(w, hold.end_time.as_ref(), wall)?;
-    u8(w, hold.end_reason.map_or(0, |reason| reason as u8))?;
+    u8(w, hold.end_reason.map_or(0, EndReason::to_stored))?;
     u64(w, hold.end_revision)
 }
 

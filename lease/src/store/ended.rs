@@ -7,9 +7,8 @@ use crate::{
         request::{Ended, RequestId},
     },
     types::{
-        LeaseKey, LeaseTime, Refusal,
+        EndReason, LeaseKey, LeaseTime, Refusal,
         digest::{NO_NAMESPACE, NamespaceKey, RequestKey},
-        engine::EndReason,
     },
 };
 

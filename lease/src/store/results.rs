@@ -5,10 +5,7 @@ use std::sync::Arc;
 use super::state::Store;
 use crate::{
     index::slots::{RECENT_HOLDS, Slot},
-    types::{
-        UnixMillis,
-        engine::{HoldNote, HoldResult, Work},
-    },
+    types::{HoldNote, HoldResult, UnixMillis, Work},
 };
 
 impl Store {

@@ -81,9 +81,6 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    /// The first version that can store the [`crate::Options`] of a command.
-    pub(crate) const VERSION_WITH_OPTIONS: u32 = 7;
-
     /// Returns the rules of a cluster version. docs/decisions/ has the reasons: `safeguards.md` and `results.md` for
     /// version 8, and `due-times.md` for 9 and 10.
     pub(crate) fn of(version: u32) -> Self {

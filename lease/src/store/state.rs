@@ -27,9 +27,8 @@ use crate::{
         view,
     },
     types::{
-        COUNTER_END, Counts, Labels, LeaseKey, LeaseTime, Limits, Scope, SessionId, Totals, WaiterId,
+        COUNTER_END, Counts, Labels, LeaseKey, LeaseTime, LeaseView, Limits, Scope, SessionId, Totals, WaiterId,
         digest::{NumberMap, RequestKey},
-        engine::LeaseView,
     },
 };
 

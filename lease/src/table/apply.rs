@@ -4,16 +4,20 @@ use super::state::LeaseTable;
 use crate::{
     commands,
     core::{context::Context, timers, yields},
-    types::{
-        MAX_AHEAD_MS, RaftLeaderId, Refusal, Sender,
-        engine::{Applied, Command, Entry, Outcome},
-    },
+    types::{Applied, Command, Entry, MAX_AHEAD_MS, Outcome, RaftLeaderId, Refusal, Sender},
 };
 
 impl LeaseTable {
-    /// Applies one committed entry. [`Self::apply`] is the public form of this method.
-    #[doc(hidden)]
-    pub fn execute(&mut self, committed_by: RaftLeaderId, entry: Entry, want_renewals: bool) -> Applied {
+    /// Applies one committed entry. `committed_by` is the leader id of its log id. With `want_renewals`, the events
+    /// include renewals.
+    ///
+    /// An entry that another raft leader proposed, or that is stamped more than [`crate::MAX_AHEAD_MS`] ahead of the
+    /// lease clock, is inert: it changes nothing, and each of its commands is refused as [`crate::Refusal::Inert`].
+    ///
+    /// Renewals, releases and session commands run first, then the timers that are due at the stamp, then all other
+    /// commands. A renewal that reached the raft leader in time is therefore never overtaken by the expiry that it
+    /// prevents.
+    pub fn apply(&mut self, committed_by: RaftLeaderId, entry: Entry, want_renewals: bool) -> Applied {
         if self.is_inert(committed_by, &entry) {
             let outcomes = vec![Outcome::Refused(Refusal::Inert); entry.commands.len()];
             return Applied { outcomes, ..Applied::default() };
@@ -57,7 +61,7 @@ impl LeaseTable {
     }
 
     /// Tells whether an entry must have no effect, because its stamp cannot be trusted.
-    pub(super) fn is_inert(&self, committed_by: RaftLeaderId, entry: &Entry) -> bool {
+    fn is_inert(&self, committed_by: RaftLeaderId, entry: &Entry) -> bool {
         // A stamp is valid only in the Raft term in which it was read.
         let mut is_of_another_leader = entry.proposer != committed_by;
         // The entry of a deposed Raft leader takes effect (etcd#15247, its second half).

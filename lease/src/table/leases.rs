@@ -1,6 +1,6 @@
 //! A copy of the leases at one revision, which can be listed page by page while the table changes.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range};
 
 use super::state::LeaseTable;
 use crate::{
@@ -8,11 +8,7 @@ use crate::{
         slots::{Cold, Hot, Slot, Slots},
         view,
     },
-    types::{
-        Attachment, Labels, Lease, LeaseState, LeaseTime, Scope, Selector, Standing,
-        engine::{Kind, LeaseView},
-        split_sublease,
-    },
+    types::{Attachment, Kind, Labels, LeaseState, LeaseTime, LeaseView, Scope, Selector, Standing, split_sublease},
 };
 
 /// The leases of a table at one revision. [`LeaseTable::leases`] makes it cheaply; its own methods can be slow and are
@@ -55,16 +51,7 @@ impl Leases {
 
     /// Returns the leases at these places that match the selector, each with its place. Places beyond the last lease
     /// are ignored.
-    pub fn matching<'a>(
-        &'a self,
-        places: Range<usize>,
-        selector: &'a Selector,
-    ) -> impl Iterator<Item = (usize, Arc<Lease>)> + 'a {
-        self.views(places, selector).map(|(place, lease)| (place, lease.released()))
-    }
-
-    #[doc(hidden)]
-    pub fn views(&self, places: Range<usize>, selector: &Selector) -> impl Iterator<Item = (usize, LeaseView)> {
+    pub fn matching(&self, places: Range<usize>, selector: &Selector) -> impl Iterator<Item = (usize, LeaseView)> {
         let there = self.slots.order().iter().enumerate().take(places.end).skip(places.start);
         there.filter(|(_, slot)| self.slots.cold(**slot).is_selected_by(selector)).map(|(place, slot)| {
             let waiters = self.waiters.get(slot).copied().unwrap_or(0);
@@ -143,7 +130,6 @@ impl<'a> LeaseRef<'a> {
     }
 
     /// Returns the revision at which the lease's last hold ended, if one has.
-    #[doc(hidden)]
     #[must_use]
     pub fn last_end_revision(&self) -> Option<u64> {
         self.cold.past_holds().last().map(|past| past.hold().end_revision)
@@ -163,24 +149,17 @@ impl<'a> LeaseRef<'a> {
 
     /// Returns a copy with all fields.
     #[must_use]
-    pub fn to_lease(&self) -> Arc<Lease> {
-        self.view().released()
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn view(&self) -> LeaseView {
+    pub fn to_lease(&self) -> LeaseView {
         view::lease(self.hot, self.cold, self.waiters(), self.leases.clock)
     }
 
-    #[doc(hidden)]
+    /// Tells whether the lease is used as a job or as a group.
     #[must_use]
     pub fn is_of_kind(&self, kind: Kind) -> bool {
         self.cold.is_of_kind(kind)
     }
 
     /// Tells whether the lease has waiters, of which none takes over.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_unelected(&self) -> bool {
         view::is_unelected(self.hot, self.cold, self.waiters())
@@ -190,14 +169,13 @@ impl<'a> LeaseRef<'a> {
 impl LeaseTable {
     /// Returns the leases with a job record and the groups, in no particular order. The iterator needs the table no
     /// more.
-    #[doc(hidden)]
     pub fn jobs_and_groups(&self) -> impl Iterator<Item = LeaseView> + use<> {
         let slots = self.extensions.jobs_and_groups();
         // A copy of the table makes the next write to each chunk copy that.
         let leases = (!slots.is_empty()).then(|| self.leases());
         slots.into_iter().filter_map(move |slot| {
             let leases = leases.as_ref()?;
-            Some(LeaseRef { leases, slot, hot: leases.slots.hot(slot), cold: leases.slots.cold(slot) }.view())
+            Some(LeaseRef { leases, slot, hot: leases.slots.hot(slot), cold: leases.slots.cold(slot) }.to_lease())
         })
     }
 

@@ -4,7 +4,6 @@ mod apply;
 mod leases;
 mod reads;
 mod refound;
-mod released;
 mod state;
 
 pub use leases::{LeaseRef, Leases};

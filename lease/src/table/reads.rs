@@ -14,9 +14,8 @@ use crate::{
     },
     shards,
     types::{
-        Counts, Hold, HoldFacts, LeaseKey, LeaseTime, Limits, QueuePlace, Scope, Selector, SessionId, Terms, Totals,
-        Usage, WaiterId,
-        engine::{EventView, HoldNote, LeaseView, Lost, RequestKey},
+        Counts, EventView, Hold, HoldFacts, HoldNote, LeaseKey, LeaseTime, LeaseView, Limits, Lost, QueuePlace,
+        RequestKey, Scope, Selector, SessionId, Totals, Usage, WaiterId,
     },
 };
 
@@ -84,7 +83,6 @@ impl LeaseTable {
     }
 
     /// Returns the number of leases that have waiters, of which none takes over.
-    #[doc(hidden)]
     #[must_use]
     pub fn unelected(&self) -> u64 {
         let store = &self.store;
@@ -93,8 +91,11 @@ impl LeaseTable {
             as u64
     }
 
-    #[doc(hidden)]
-    pub fn event_views_after(&self, revision: u64) -> Result<Vec<EventView>, Compacted> {
+    /// Returns the events after `revision`, oldest first, without renewals.
+    ///
+    /// # Errors
+    /// Returns [`Compacted`] if some of these events are no longer remembered.
+    pub fn events_after(&self, revision: u64) -> Result<Vec<EventView>, Compacted> {
         self.store.tail.after(revision)
     }
 
@@ -107,15 +108,16 @@ impl LeaseTable {
 
 /// Leases and their recent holds.
 impl LeaseTable {
-    #[doc(hidden)]
+    /// Returns a lease as it is now, or `None` if it does not exist.
     #[must_use]
-    pub fn view_of(&self, key: &LeaseKey) -> Option<LeaseView> {
+    pub fn get(&self, key: &LeaseKey) -> Option<LeaseView> {
         self.store.slot(key).map(|slot| self.store.view(slot))
     }
 
-    #[doc(hidden)]
+    /// Returns the leases of a scope that match the selector, in the order of namespace and name. It visits every lease
+    /// of the scope at once; for large scopes, [`crate::Leases`] lists page by page.
     #[must_use]
-    pub fn views(&self, scope: &Scope, selector: &Selector) -> Vec<LeaseView> {
+    pub fn list(&self, scope: &Scope, selector: &Selector) -> Vec<LeaseView> {
         let selected = self.store.slots_in(scope).filter(|slot| self.store.cold(*slot).is_selected_by(selector));
         selected.map(|slot| self.store.view(slot)).collect()
     }
@@ -137,14 +139,12 @@ impl LeaseTable {
     }
 
     /// Returns the note of the current hold of a lease or one of its last 8, and the default if it has none.
-    #[doc(hidden)]
     #[must_use]
     pub fn hold_note(&self, key: &LeaseKey, token: u64) -> HoldNote {
         self.store.slot(key).and_then(|slot| self.store.cold(slot).work().note(token).cloned()).unwrap_or_default()
     }
 
     /// Returns the holders that have missed their claims since a lease was last claimed, as far as it remembers them.
-    #[doc(hidden)]
     pub fn missed_claims(&self, key: &LeaseKey) -> impl Iterator<Item = &str> {
         self.store.slot(key).into_iter().flat_map(|slot| view::missed_claims(self.store.cold(slot)))
     }
@@ -152,10 +152,13 @@ impl LeaseTable {
 
 /// Tokens.
 impl LeaseTable {
-    /// Returns what [`Self::lost`] describes, with the engine's end reason.
-    #[doc(hidden)]
+    /// Returns the response that a renewal of this token by `principal` would get now if the hold is lost, or `None` if
+    /// the hold would be renewed. `key` is the lease that the renewal names, if it names one.
+    ///
+    /// A lost hold stays lost, and its renewal changes nothing. Such a renewal therefore need not be replicated: a
+    /// linearizable read can answer it.
     #[must_use]
-    pub fn loss(&self, token: u64, key: Option<&LeaseKey>, principal: Option<&Arc<str>>) -> Option<Lost> {
+    pub fn lost(&self, token: u64, key: Option<&LeaseKey>, principal: Option<&Arc<str>>) -> Option<Lost> {
         renew::loss(&self.store, token, key, principal)
     }
 
@@ -166,7 +169,6 @@ impl LeaseTable {
     }
 
     /// Returns the milliseconds of lease clock until the deadline of a hold, or `None` if the token holds nothing.
-    #[doc(hidden)]
     #[must_use]
     pub fn time_left_ms(&self, token: u64) -> Option<u64> {
         let slot = self.store.slot_of_token(token)?;
@@ -175,7 +177,6 @@ impl LeaseTable {
 
     /// Tells whether a token belongs to another principal than this one. It knows the live tokens, and those of the
     /// recent holds of the lease `key`.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_of_another(&self, key: &LeaseKey, token: u64, principal: &str) -> bool {
         ownership::belongs_to_another(&self.store, key, token, principal)
@@ -196,35 +197,29 @@ impl LeaseTable {
 
 /// Waiters.
 impl LeaseTable {
-    fn waiters(&self, key: &LeaseKey) -> impl Iterator<Item = (WaiterId, &Waiter)> {
-        self.store.slot(key).into_iter().flat_map(|slot| self.store.waiters(slot))
-    }
-
     /// Returns the waiters of a lease in the order of the queue, each with whether it is attached.
     #[must_use]
     pub fn queue(&self, key: &LeaseKey) -> Vec<(WaiterId, bool)> {
-        self.waiters(key).map(|(id, waiter)| (id, waiter.presence == Presence::Attached)).collect()
+        let waiters = self.store.slot(key).into_iter().flat_map(|slot| self.store.waiters(slot));
+        waiters.map(|(id, waiter)| (id, waiter.presence == Presence::Attached)).collect()
     }
 
     /// Returns the first waiters of a lease, in the order of the queue.
     #[must_use]
     pub fn first_waiters(&self, key: &LeaseKey, limit: usize) -> Vec<QueuePlace> {
-        let place = |(_, waiter): (_, &Waiter)| QueuePlace {
+        let Some(slot) = self.store.slot(key) else { return Vec::new() };
+        let place = |(id, waiter): (_, &Waiter)| QueuePlace {
             holder: waiter.holder.clone(),
             waited_ms: waiter.since.map(|since| self.store.clock.since(since)),
             is_attached: waiter.presence == Presence::Attached,
+            terms: waiter.options.terms,
+            is_successor: waiter.options.is_successor,
+            is_left_out: self.extensions.shards.is_left_out(slot, id),
         };
-        self.waiters(key).take(limit).map(place).collect()
-    }
-
-    /// Returns the terms of the waiters that [`Self::first_waiters`] returns, each with whether it is the successor.
-    #[must_use]
-    pub fn waiter_terms(&self, key: &LeaseKey, limit: usize) -> Vec<(Terms, bool)> {
-        self.waiters(key).take(limit).map(|(_, waiter)| (waiter.options.terms, waiter.options.is_successor)).collect()
+        self.store.waiters(slot).take(limit).map(place).collect()
     }
 
     /// Returns the session through which a waiter has asked last, or `None` if it has left the queue.
-    #[doc(hidden)]
     #[must_use]
     pub fn session_of(&self, key: &LeaseKey, id: WaiterId) -> Option<SessionId> {
         Some(self.store.waiter(self.store.slot(key)?, id)?.session)
@@ -232,7 +227,6 @@ impl LeaseTable {
 
     /// Returns the waiters of a session that lack a stream but are not detached, with their leases and requests. This
     /// includes those of a lapsed session, which are attached again if it comes back.
-    #[doc(hidden)]
     pub fn abandoned_waiters(
         &self,
         session: SessionId,
@@ -260,20 +254,12 @@ impl LeaseTable {
         self.store.subleases_held()
     }
 
-    /// Returns the shards that [`Self::offered`] describes.
-    #[doc(hidden)]
+    /// Returns the shards that were granted to this place of a worker and are not claimed yet, oldest first. Those of
+    /// an earlier place of the same holder are left out, because another process may know their tokens.
     #[must_use]
-    pub fn offered_views(&self, key: &LeaseKey, id: WaiterId) -> Vec<LeaseView> {
+    pub fn offered(&self, key: &LeaseKey, id: WaiterId) -> Vec<LeaseView> {
         let Some(group) = self.store.slot(key) else { return Vec::new() };
         self.extensions.shards.offered(&self.store, group, id)
-    }
-
-    /// Tells for each of the first waiters of a lease whether it is a worker that has lost its share.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn are_left_out(&self, key: &LeaseKey, limit: usize) -> Vec<bool> {
-        let Some(group) = self.store.slot(key) else { return Vec::new() };
-        self.store.waiters(group).take(limit).map(|(id, _)| self.extensions.shards.is_left_out(group, id)).collect()
     }
 
     /// Returns the number of shards that nobody holds, in all groups that are in use or missed.

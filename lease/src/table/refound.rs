@@ -14,7 +14,7 @@ use crate::{
     index::{grant::Grant, slots::Slot, tail::Tail},
     jobs,
     store::Store,
-    types::{COUNTER_END, QUARANTINE_HOLDER, QUARANTINE_PRINCIPAL, Scope, UnixMillis, engine::EndReason},
+    types::{COUNTER_END, EndReason, QUARANTINE_HOLDER, QUARANTINE_PRINCIPAL, Scope, UnixMillis},
 };
 
 /// The leases that [`LeaseTable::refound`] has put in quarantine.

@@ -53,14 +53,12 @@ impl LeaseTable {
 
     /// Sets the largest numbers of ended holds and of bars to remember, so that tests can reach them. They are not part
     /// of a snapshot.
-    #[doc(hidden)]
     pub const fn set_ended_capacity(&mut self, holds: usize, bars: usize) {
         self.store.ended.set_capacity(holds, bars);
     }
 
     /// Sets the largest number of holds of numbered requests to remember one by one, so that tests can reach it. It is
     /// not part of a snapshot.
-    #[doc(hidden)]
     pub const fn set_numbered_capacity(&mut self, holds: usize) {
         self.store.ended.set_numbered_capacity(holds);
     }
@@ -69,7 +67,6 @@ impl LeaseTable {
     ///
     /// # Panics
     /// Panics with the name of the invariant that is broken.
-    #[doc(hidden)]
     pub fn check_invariants(&self) {
         self.store.check_invariants(|slot| handover::reconcile_timer(&self.store, &self.extensions, slot));
         self.extensions.check_invariants(&self.store);

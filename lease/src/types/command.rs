@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::{
     key::{Labels, LeaseKey},
+    terms::Terms,
     time::{LeaseTime, UnixMillis},
+    work::{HoldResult, JobAction, NextRun},
 };
 
 /// The identity of a raft leader: its term and its node.
@@ -73,7 +75,17 @@ pub enum Command {
     /// Renews holds. Takes effect before the expiries of its entry.
     Renew(Renew),
     /// Ends a hold or removes a waiter from the queue. Takes effect before the expiries of its entry.
-    Release(Box<Release>),
+    Release {
+        /// The hold or waiter.
+        release: Box<Release>,
+        /// The holder name of the waiter that a release by token puts before all others. An earlier successor goes back
+        /// to its place.
+        successor: Option<Arc<str>>,
+        /// The result that the holder reports.
+        result: Option<Arc<HoldResult>>,
+    },
+    /// Ends the requests of a process that has died.
+    Abandon(Vec<AbandonedRequest>),
     /// Keeps the session of a replica alive, and with it all waiters of that replica. Takes effect before the expiries
     /// of its entry.
     KeepSession {
@@ -83,7 +95,11 @@ pub enum Command {
         close: bool,
     },
     /// Requests a lease.
-    Acquire(Box<Acquire>),
+    Acquire(Box<(Acquire, Terms)>),
+    /// Requests the next run of a job's record, or without a due time the requested run.
+    AcquireRun(Box<(Acquire, Terms)>),
+    /// Changes the record of a job.
+    UpdateJob(Box<(LeaseKey, JobAction)>),
     /// Reports that the stream of a waiter has ended.
     Detach(Box<Detach>),
     /// Creates or edits a lease.
@@ -95,9 +111,20 @@ pub enum Command {
     /// Ends a hold as REVOKED, whoever it belongs to, and keeps the lease. The outcome is [`crate::Outcome::Released`]:
     /// it says "released" if this command or an earlier one has revoked the hold, and "not holder" otherwise.
     Revoke(Box<Revoke>),
+    /// Asks a holder to step down: the hold can be renewed for the drain time, and then ends by its release or at its
+    /// deadline. If the token is not live, the outcome is [`crate::Outcome::Released`] and says "not holder".
+    Yield(Box<Yield>),
+    /// Completes a run: no request with the due time of the hold, or an earlier one, is granted any more. The hold goes
+    /// on. Takes effect before the expiries of its entry.
+    ///
+    /// The outcome is [`crate::Outcome::Completed`], also if one of the lease's recent holds has this token and was
+    /// completed. It is [`crate::Outcome::Ended`] for any other token that is not live.
+    Complete(Box<Complete>),
     /// Replaces the data of a hold, and keeps its token and its deadline. The outcome is [`crate::Outcome::Done`], or
     /// [`crate::Outcome::Ended`] if a renewal by the same sender would be lost.
     SetData(Box<SetData>),
+    /// A holder's report, which only the server's history reads.
+    Report,
     /// Changes the limits. Leases and waiters beyond a lower limit stay, and new ones are refused.
     SetLimits {
         /// The new [`Limits::leases_per_namespace`]. `None` keeps the present one.
@@ -191,6 +218,46 @@ pub struct Revoke {
     pub key: LeaseKey,
     /// The fencing token of the hold.
     pub token: u64,
+}
+
+/// The message of the failure that [`Command::Abandon`] records.
+pub const PROCESS_DIED: &str = "the process died";
+
+/// One acquire request of a process that has died.
+#[derive(Clone, Debug)]
+pub struct AbandonedRequest {
+    /// The lease.
+    pub key: LeaseKey,
+    /// The holder that the request named.
+    pub holder: Arc<str>,
+    /// The id of the request.
+    pub request_id: Arc<str>,
+}
+
+/// The parameters of a [`Command::Yield`].
+#[derive(Clone, Debug)]
+pub struct Yield {
+    /// The lease.
+    pub key: LeaseKey,
+    /// The fencing token of the hold.
+    pub token: u64,
+    /// The drain time in milliseconds. With `None`, that of the holder counts, or else its duration.
+    pub drain_ms: Option<u32>,
+    /// The holder name of the waiter to put before all others. An earlier successor goes back to its place.
+    pub successor: Option<Arc<str>>,
+}
+
+/// The parameters of a [`Command::Complete`].
+#[derive(Clone, Debug)]
+pub struct Complete {
+    /// The lease.
+    pub key: LeaseKey,
+    /// The fencing token of the hold.
+    pub token: u64,
+    /// The result that the holder reports.
+    pub result: Option<Arc<HoldResult>>,
+    /// The run that follows, and the revision of the period from which it was computed.
+    pub next: Option<(NextRun, u64)>,
 }
 
 /// The parameters of a [`Command::SetData`].

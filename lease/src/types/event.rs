@@ -10,6 +10,7 @@ use super::{
     outcome::Outcome,
     record::{Hold, Lease},
     time::{LeaseTime, UnixMillis},
+    view::{EventView, LeaseView},
 };
 
 /// All results of one entry.
@@ -19,13 +20,34 @@ pub struct Applied {
     pub outcomes: Vec<Outcome>,
     /// The changes of leases, in order of revision. Every revision occurs at most once. Renewals are included only if
     /// the caller of apply wanted them.
-    pub events: Vec<Arc<Event>>,
+    pub events: Vec<EventView>,
     /// The news for streams that wait for an answer.
     pub notices: Vec<Notice>,
     /// True if more timers are due than one entry may run. The raft leader should then propose another tick at once.
     pub more_expiries: bool,
     /// The deadline of the first hold that expired in this entry, if one did.
     pub first_expired: Option<LeaseTime>,
+    /// The holds that ended, in order of revision. The table keeps none of these details.
+    pub closed: Vec<ClosedHold>,
+    /// The tokens that were asked to yield because of a waiter's priority, each with that waiter's holder name.
+    pub preemptions: Vec<(u64, Arc<str>)>,
+}
+
+/// The state of a hold just before it ended.
+#[derive(Clone, Copy, Debug)]
+pub struct ClosedHold {
+    /// The fencing token.
+    pub token: u64,
+    /// The number of the change that ended the hold.
+    pub end_revision: u64,
+    /// The wall-clock time of the last grant or renewal.
+    pub renew_time: UnixMillis,
+    /// The duration of that grant or renewal in milliseconds.
+    pub duration_ms: u32,
+    /// True if the holder was asked to yield.
+    pub was_asked_to_yield: bool,
+    /// True if a [`crate::Command::Abandon`] ended the hold.
+    pub process_died: bool,
 }
 
 /// One change of one lease.
@@ -77,14 +99,16 @@ pub struct Notice {
     pub kind: NoticeKind,
 }
 
-/// The content of a [`Notice`]. Every kind except `Moved` is the last notice that a session gets for the waiter, but a
-/// worker keeps its place after the grant of a shard.
+/// The content of a [`Notice`]. Every kind except `Offered` and `Moved` is the last notice that a session gets for the
+/// waiter.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NoticeKind {
     /// The waiter was granted the lease. The hold ends at the claim deadline unless it is renewed before.
-    Granted(Arc<Lease>),
+    Granted(LeaseView),
+    /// A worker was granted this shard, and keeps its place.
+    Offered(LeaseView),
     /// The waiter did not get the lease: its wait ended, or the lease was deleted.
-    Denied(Arc<Lease>),
+    Denied(LeaseView),
     /// The waiter was removed from the queue.
     Ended(EndReason),
     /// The waiter was reattached through another session, so this stream has nothing left to wait for.

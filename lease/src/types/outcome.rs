@@ -2,17 +2,22 @@
 
 use std::sync::Arc;
 
-use super::{command::WaiterId, end_reason::EndReason, record::Lease, time::LeaseTime};
+use super::{command::WaiterId, end_reason::EndReason, time::LeaseTime, view::LeaseView};
 
 /// The answer to one command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// The answer to a renewal: one result for each item, in the order of the items.
-    Renewed(Vec<RenewResult>),
+    /// The answer to a renewal.
+    Renewed {
+        /// One result for each item, in the order of the items.
+        results: Vec<RenewResult>,
+        /// The yield times of the renewed holds, by the places of their items. `None` while the table has no yield.
+        yields: Option<Vec<(u32, LeaseTime)>>,
+    },
     /// The caller holds the lease.
     Granted {
         /// The lease after the grant.
-        lease: Arc<Lease>,
+        lease: LeaseView,
         /// True if the caller must renew before it may rely on the hold. This is so for a repeated request, and for a
         /// waiter that reattached after it had been granted the lease.
         must_renew: bool,
@@ -24,37 +29,71 @@ pub enum Outcome {
         /// The identity of the waiter.
         waiter: WaiterId,
         /// The lease, with its present holder.
-        lease: Arc<Lease>,
+        lease: LeaseView,
     },
     /// Another holder has the lease, and the caller does not wait.
     Denied {
         /// The lease, with its present holder and deadline.
-        lease: Arc<Lease>,
+        lease: LeaseView,
     },
     /// The request (an acquire, or a put that declares a hold) was granted earlier and that hold has ended, or the
-    /// request was barred, or is a numbered one that is too old to tell.
+    /// request was barred, is for a run that is over, or is a numbered one that is too old to tell.
     Ended {
         /// The token of the ended hold; 0 if the request was never granted, or if its token is forgotten.
         token: u64,
         /// The reason of the end.
         reason: EndReason,
     },
+    /// The lease is in use with another number of shards than the request names.
+    ShardsMismatch {
+        /// That number; 0 if the lease is no group.
+        in_use: u32,
+    },
     /// The answer to a release.
     Released {
         /// The effect of the release.
         outcome: ReleaseOutcome,
         /// The lease after the release; `None` if it does not exist.
-        lease: Option<Arc<Lease>>,
+        lease: Option<LeaseView>,
+    },
+    /// The effect on each abandoned request.
+    Abandoned(Vec<ReleaseOutcome>),
+    /// The hold yields.
+    Yielding {
+        /// The lease after the command.
+        lease: LeaseView,
+    },
+    /// The successor that a yield names is no attached waiter. Nothing has changed.
+    NoSuchWaiter {
+        /// The lease.
+        lease: LeaseView,
+    },
+    /// The run is completed, by this command or an earlier one.
+    Completed {
+        /// The lease after the command.
+        lease: LeaseView,
+    },
+    /// The hold cannot be completed, because it has no due time.
+    NotARun {
+        /// The lease.
+        lease: LeaseView,
+    },
+    /// The answer to a change of a job.
+    Job {
+        /// The lease after the command.
+        lease: LeaseView,
+        /// False if there was nothing to change.
+        changed: bool,
     },
     /// The lease was created, edited or replaced, or already was as requested.
     Put {
         /// The lease after the command.
-        lease: Arc<Lease>,
+        lease: LeaseView,
     },
     /// The lease was deleted.
     Deleted {
         /// The lease before the deletion.
-        lease: Arc<Lease>,
+        lease: LeaseView,
     },
     /// The answer to a command that has nothing to return: keeping a session, detaching a waiter, and the bootstrap.
     Done,
@@ -113,7 +152,7 @@ pub enum Refusal {
     NotFound,
     /// The lease exists, and the command said `must_not_exist`.
     AlreadyExists,
-    /// The lease has another revision than `if_revision`. For an acquire, it means [`Self::shards_mismatch`].
+    /// The lease has another revision than `if_revision`.
     RevisionMismatch {
         /// The revision of the lease.
         current: u64,
@@ -171,16 +210,6 @@ pub enum Refusal {
         /// The quota.
         limit: u64,
     },
-}
-
-impl Refusal {
-    /// Returns the refusal of an acquire that names another number of shards than the one with which its lease is in use.
-    /// That number is 0 for a lease that is no group. Programs match on all variants, so this is one that no acquire
-    /// gets otherwise.
-    #[must_use]
-    pub fn shards_mismatch(in_use: u32) -> Self {
-        Self::RevisionMismatch { current: in_use.into() }
-    }
 }
 
 /// The owner of a [`crate::Quota`].

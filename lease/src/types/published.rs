@@ -1,7 +1,6 @@
 //! Reads the next due time that runners of 0.1.2 publish as holder data, such as `{"nextDue":"2027-01-31T02:30:00Z"}`.
 //!
-//! No library does this here: `serde_json` adds comparisons to the integers, with which programs that use this crate would
-//! lose their type inference.
+//! Those runners wrote only this form, so it needs no JSON or calendar library.
 
 use super::time::UnixMillis;
 

@@ -1,11 +1,12 @@
-//! The public form of a lease: an owned copy at one revision that can be shared between threads.
+//! A lease as the table returns it: an owned copy at one revision that can be shared between threads.
 
 use std::sync::Arc;
 
 use super::{
     command::Attachment,
     end_reason::EndReason,
-    key::Labels,
+    key::{Labels, split_sublease},
+    terms::Terms,
     time::{LeaseTime, UnixMillis},
 };
 
@@ -30,8 +31,7 @@ pub struct Lease {
     pub uid: u128,
     /// The labels, which selectors match.
     pub labels: Arc<Labels>,
-    /// The annotations, which hold any text. Keys that begin with a colon carry [`Self::standing`]; show
-    /// [`Self::own_annotations`] to people.
+    /// The annotations, which hold any text.
     pub annotations: Arc<Labels>,
     /// The state: free, held or expired.
     pub state: LeaseState,
@@ -76,6 +76,14 @@ pub struct Lease {
     pub attachment_revision: u64,
 }
 
+impl Lease {
+    /// Returns the number of a sublease, or `None` for any other lease.
+    #[must_use]
+    pub fn number(&self) -> Option<u32> {
+        split_sublease(&self.name).map(|(_, number)| number)
+    }
+}
+
 /// The state of a lease at one revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseState {
@@ -106,9 +114,8 @@ pub struct Hold {
     pub end_revision: u64,
 }
 
-/// The further facts about a [`Hold`], which cannot gain a field; see [`crate::LeaseTable::hold_facts`].
+/// The facts about a recent [`Hold`] that events do not carry; see [`crate::LeaseTable::hold_facts`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HoldFacts {
     /// The due time of the run for which the lease was held.
     pub due_time: Option<UnixMillis>,
@@ -127,4 +134,10 @@ pub struct QueuePlace {
     pub waited_ms: Option<u64>,
     /// True if a grant could be delivered to the waiter. Otherwise it is skipped.
     pub is_attached: bool,
+    /// The terms with which the waiter has asked.
+    pub terms: Terms,
+    /// True if a yield or a release has put the waiter before all others.
+    pub is_successor: bool,
+    /// True if the waiter is a worker that has lost its share.
+    pub is_left_out: bool,
 }

@@ -76,13 +76,13 @@ impl Selector {
         Self { subleases_of: Some(name.into()), ..self }
     }
 
-    #[doc(hidden)]
+    /// Returns this selector for the leases of one kind, or with `None` for those of any.
     #[must_use]
     pub fn with_kind(self, kind: Option<Kind>) -> Self {
         Self { kind, ..self }
     }
 
-    #[doc(hidden)]
+    /// Returns the kind that [`Self::with_kind`] was given.
     #[must_use]
     pub const fn kind(&self) -> Option<Kind> {
         self.kind

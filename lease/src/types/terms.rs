@@ -7,7 +7,6 @@ pub const MAX_SHARDS: u32 = 131_072;
 
 /// The way in which a request shares a lease and competes for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Terms {
     /// The share with which the request asks for a sublease. `None` asks for the whole lease.
     pub share: Option<Share>,
@@ -18,7 +17,8 @@ pub struct Terms {
     /// The milliseconds that the holder needs to step down. With `None`, no waiter can make it yield.
     pub drain_ms: Option<u32>,
     /// The number of shards in the group that the request joins as a worker; 0 if it is none. A worker keeps its place
-    /// after a grant, and gets a [`crate::NoticeKind::Granted`] for each shard. Of the other terms only `drain_ms` counts.
+    /// after a grant, and gets a [`crate::NoticeKind::Offered`] for each shard. Of the other terms only
+    /// `drain_ms` counts.
     pub shards: u32,
     /// The due time of the run for which the request asks. It does not count together with `share`.
     pub due_time: Option<UnixMillis>,

@@ -15,7 +15,6 @@ pub struct Totals {
 
 /// The numbers of things that have happened since a table was made or restored. They are no replicated state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Counts {
     /// The number of holds that were asked to yield.
     pub yields: u64,

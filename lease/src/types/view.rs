@@ -1,5 +1,4 @@
-//! The form in which the engine returns a lease or an event.
-#![allow(missing_docs, reason = "hidden, like the rest of the engine")]
+//! The form in which the table returns a lease or an event.
 
 use std::{ops::Deref, sync::Arc};
 
@@ -8,13 +7,15 @@ use super::{event::Event, record::Lease, standing::Standing, work::Work};
 /// A lease or an event, and beside it the standing and the work of the lease. It is cheap to clone.
 #[derive(Clone, Debug, PartialEq)]
 pub struct View<T> {
-    /// The lease or the event, with only the annotations that clients have written.
+    /// The lease or the event.
     pub plain: Arc<T>,
     standing: Option<Arc<Standing>>,
     pub(crate) work: Option<Arc<Work>>,
 }
 
+/// A lease with its standing and its work.
 pub type LeaseView = View<Lease>;
+/// An event with the standing and the work of its lease.
 pub type EventView = View<Event>;
 
 impl<T> View<T> {
@@ -22,11 +23,13 @@ impl<T> View<T> {
         Self { plain: Arc::new(plain), standing: (standing != Standing::default()).then(|| Arc::new(standing)), work }
     }
 
+    /// Returns how the lease is shared, and whether its holder yields.
     #[must_use]
     pub fn standing(&self) -> Standing {
         self.standing.as_deref().copied().unwrap_or_default()
     }
 
+    /// Returns the results and the job record of the lease.
     #[must_use]
     pub fn work(&self) -> &Work {
         self.work.as_deref().unwrap_or(Work::NONE)
@@ -39,6 +42,7 @@ impl<T> View<T> {
 }
 
 impl EventView {
+    /// Returns the lease of the event.
     #[must_use]
     pub fn lease(&self) -> LeaseView {
         self.clone().map(|event| event.lease.clone())
@@ -50,27 +54,5 @@ impl<T> Deref for View<T> {
 
     fn deref(&self) -> &T {
         &self.plain
-    }
-}
-
-impl LeaseView {
-    /// Returns the lease with its standing among its annotations.
-    #[must_use]
-    pub fn released(self) -> Arc<Lease> {
-        let (standing, mut lease) = (self.standing(), self.plain);
-        if standing != Standing::default() {
-            Arc::make_mut(&mut lease).annotations = standing.added_to(&lease.annotations);
-        }
-        lease
-    }
-
-    /// Takes the standing out of the annotations of a lease.
-    #[must_use]
-    pub fn from_released(mut lease: Lease) -> Self {
-        let standing = lease.standing();
-        for (key, _) in standing.as_annotations() {
-            Arc::make_mut(&mut lease.annotations).remove(key);
-        }
-        Self::new(lease, standing, None)
     }
 }

@@ -4,7 +4,10 @@
 
 use std::sync::Arc;
 
-use super::{account::Account, time::UnixMillis};
+use super::{
+    account::{Account, LeftOut},
+    time::UnixMillis,
+};
 
 /// The time for which a runner counts after it was heard.
 pub(crate) const RUNNER_MS: u64 = 180_000;
@@ -134,6 +137,46 @@ pub struct Group {
 pub enum Kind {
     Job = 1,
     Group,
+}
+
+/// A change of the record of a job, as `tenure.v1.UpdateJobRequest` describes it.
+#[derive(Clone, Debug)]
+pub enum JobAction {
+    Attend(Attend),
+    Leave(Arc<str>),
+    Pause,
+    Resume,
+    Run,
+    Cancel,
+    /// Skips the due times up to now that have not begun. The caller may know which those are.
+    Skip(Option<LeftOut>),
+    Acknowledge,
+    /// Requests a run that has this due time as its date.
+    Repeat(UnixMillis),
+    CancelRun(RunId),
+}
+
+/// One run of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunId {
+    Due(UnixMillis),
+    Request(u64),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Attend {
+    pub runner: Arc<str>,
+    pub schedules: Vec<Arc<str>>,
+    pub time_zone: Arc<str>,
+    pub next: Option<NextRun>,
+    pub if_period_revision: u64,
+    pub if_due_time: Option<UnixMillis>,
+    pub gives_up: bool,
+    pub left_out: Option<LeftOut>,
+    pub schedule_digest: u32,
+    pub paused: bool,
+    /// The request that the runner gives up, or 0.
+    pub request: u64,
 }
 
 impl Work {

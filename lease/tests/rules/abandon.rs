@@ -1,10 +1,9 @@
 //! The requests of a dead process: what ends, what it records, and what stays.
 
 use tenure_lease::{
-    Acquire, EndReason, EventKind, ReleaseOutcome,
+    AbandonedRequest, Acquire, Applied, Command, EndReason, Entry, EventKind, Outcome, PROCESS_DIED, ReleaseOutcome,
     ReleaseOutcome::{AlreadyReleased, Barred, NotHolder, Released},
     Sender, Terms,
-    engine::{self, AbandonedRequest, Applied, Command, Outcome, PROCESS_DIED},
 };
 
 use super::{
@@ -44,7 +43,7 @@ impl Fixture {
 
     fn failures(&self, name: &str) -> u32 {
         self.table
-            .view_of(&key(name))
+            .get(&key(name))
             .expect("the lease exists")
             .work()
             .results
@@ -92,7 +91,7 @@ fn request_that_arrives_after_the_death_is_not_granted() {
     let mut fixture = new();
     assert_eq!(outcomes(&fixture.dies(&[("a", "x", "late"), ("a", "x", "late")])), [Barred, Barred]);
     let outcome = fixture.acquire(1, acquire("a", "x", "late"));
-    assert_eq!(outcome, tenure_lease::Outcome::Ended { token: 0, reason: EndReason::Barred });
+    assert_eq!(outcome, Outcome::Ended { token: 0, reason: EndReason::Barred });
 }
 
 #[test]
@@ -102,8 +101,8 @@ fn another_user_holder_or_lease_frees_nothing() {
     assert_eq!(outcomes(&fixture.dies(&[("a", "y", "x"), ("b", "x", "x")])), [Barred, Barred]);
     let senders = vec![Sender { principal: Some("user:other".into()), ..Sender::default() }];
     let commands = vec![abandon(&[("a", "x", "x")])];
-    let entry = engine::Entry { commands, senders, ..engine::Entry::from_released(entry(1, []), Vec::new()) };
-    assert_eq!(outcomes(&fixture.table.execute(LEADER, entry, false)), [Barred]);
+    let entry = Entry { senders, ..entry(1, commands) };
+    assert_eq!(outcomes(&fixture.table.apply(LEADER, entry, false)), [Barred]);
     assert_eq!(fixture.holder("a").as_deref(), Some("x"));
 }
 

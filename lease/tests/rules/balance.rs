@@ -1,11 +1,11 @@
 //! How the shards of a group are divided, and how few of them move.
 
-use tenure_lease::{Command, Options, WaiterId};
+use tenure_lease::WaiterId;
 
 use super::{
     crew::{Crew, DURATION_MS, STEP_MS, comeback, names, place, worker},
-    fixture::{detach, queued, release},
-    terms::{options, revoke},
+    fixture::{asking_with, detach, queued, release},
+    terms::revoke,
 };
 
 fn moves(crew: &mut Crew) -> Vec<String> {
@@ -15,7 +15,7 @@ fn moves(crew: &mut Crew) -> Vec<String> {
 /// Lets a worker die: its stream ends, and it renews nothing.
 fn kill(crew: &mut Crew, holder: &str, id: WaiterId) {
     crew.silent.insert(holder.into());
-    crew.send(detach("a", 1, id), Options::default());
+    crew.send(detach("a", 1, id));
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn fullest_worker_with_the_newest_place_yields_its_newest_shard() {
     crew.join("new");
     crew.run_for(2100);
     assert_eq!((crew.shards_of("w1"), crew.yielding()), (vec![1, 3], vec![3]));
-    crew.send(release("a", crew.held[&3].token), Options::default());
+    crew.send(release("a", crew.held[&3].token));
     assert_eq!((crew.shards_of("new"), crew.fixture.table.counts().moves), (vec![3], 1));
 }
 
@@ -87,8 +87,8 @@ fn shard_goes_back_to_its_last_holder_while_that_has_less_than_its_part() {
     let mut crew = Crew::running(9, 2);
     crew.join("new");
     let (first, second) = (crew.held[&1].token, crew.held[&3].token);
-    crew.send(release("a", first), Options::default());
-    crew.send(revoke("a:3", second), Options::default());
+    crew.send(release("a", first));
+    crew.send(revoke("a:3", second));
     assert_eq!((crew.shards_of("new"), crew.shards_of("w1")), (vec![1], vec![3, 5, 7]));
     assert!(crew.held[&3].token > second);
 }
@@ -98,7 +98,7 @@ fn last_holder_wins_a_tie_against_an_older_place() {
     let mut crew = Crew::running(3, 2);
     queued(&crew.ask(comeback("w0")));
     assert_eq!(crew.fixture.waiting_names(), ["w1", "w0"]);
-    crew.send(release("a", crew.held[&2].token), Options::default());
+    crew.send(release("a", crew.held[&2].token));
     assert_eq!(crew.shards_of("w0"), [0, 2]);
 }
 
@@ -145,7 +145,7 @@ fn shard_yields_with_the_drain_time_of_its_worker() {
     let mut crew = Crew::new(2);
     let mut terms = worker(2);
     terms.drain_ms = Some(700);
-    crew.send(Command::Acquire(Box::new(place("w0"))), options(terms));
+    crew.send(asking_with(place("w0"), terms));
     crew.stuck.insert("w0".into());
     crew.run_for(3000);
     crew.join("new");
@@ -201,7 +201,7 @@ fn shard_that_moves_is_released_and_granted_in_one_entry_unlike_in_akka() {
     crew.run_for(5000);
     let old = crew.held[&1].token;
     assert_eq!((crew.shards_of("w0"), crew.yielding()), (vec![0, 1], vec![1]), "it moves only after it has drained");
-    crew.send(release("a:1", old), Options::default());
+    crew.send(release("a:1", old));
     assert!(crew.shards_of("new") == [1] && crew.held[&1].token > old);
 }
 

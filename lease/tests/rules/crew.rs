@@ -6,13 +6,10 @@ use std::{
 };
 
 use tenure_lease::{
-    Acquire, Applied, Command, EventKind, Lease, Options, Outcome, Renew, RenewItem, SessionId, Terms, WaiterId,
+    Acquire, Applied, Command, EventKind, Lease, LeaseView, Outcome, Renew, RenewItem, SessionId, Terms, WaiterId,
 };
 
-use super::{
-    fixture::{Fixture, LEADER, entry, keep, queued, release, release_request, waiting},
-    terms::options,
-};
+use super::fixture::{Fixture, asking_with, entry, keep, queued, release, release_request, upgrade_and_apply, waiting};
 
 pub(crate) const DURATION_MS: u64 = 15_000;
 /// The time between two entries, which is also the time that a worker needs to claim or to drain a shard.
@@ -21,9 +18,7 @@ pub(crate) const STEP_MS: u64 = 20;
 const SMALL: u32 = 100;
 
 pub(crate) fn worker(count: u32) -> Terms {
-    let mut terms = Terms::default();
-    terms.shards = count;
-    terms
+    Terms { shards: count, ..Terms::default() }
 }
 
 /// Returns the request of a worker for the lease `a`, through session 1. Its id is its name.
@@ -54,7 +49,7 @@ pub(crate) struct Crew {
     pub(crate) fixture: Fixture,
     count: u32,
     /// The shards that are held, by their numbers.
-    pub(crate) held: BTreeMap<u32, Arc<Lease>>,
+    pub(crate) held: BTreeMap<u32, LeaseView>,
     /// The last holder of each shard that has had one, and the end of that hold.
     last: BTreeMap<u32, (Arc<str>, u64)>,
     pub(crate) moves: Vec<Move>,
@@ -67,7 +62,7 @@ pub(crate) struct Crew {
     /// The most events that one entry has had.
     pub(crate) most_events: usize,
     /// The shards that were granted or asked to yield since the last step.
-    news: Vec<Arc<Lease>>,
+    news: Vec<LeaseView>,
 }
 
 impl Crew {
@@ -97,12 +92,12 @@ impl Crew {
     }
 
     /// Applies an entry with one command, without letting time pass.
-    pub(crate) fn send(&mut self, command: Command, options: Options) -> Applied {
-        self.apply(self.now(), vec![command], vec![options])
+    pub(crate) fn send(&mut self, command: Command) -> Applied {
+        self.apply(self.now(), vec![command])
     }
 
     pub(crate) fn ask(&mut self, acquire: Acquire) -> Outcome {
-        self.send(Command::Acquire(Box::new(acquire)), options(worker(self.count))).outcomes.remove(0)
+        self.send(asking_with(acquire, worker(self.count))).outcomes.remove(0)
     }
 
     #[track_caller]
@@ -117,32 +112,31 @@ impl Crew {
 
     /// Ends the place of a worker, which keeps its shards.
     pub(crate) fn leave(&mut self, holder: &str) -> Applied {
-        self.send(release_request("a", holder, holder), Options::default())
+        self.send(release_request("a", holder, holder))
     }
 
     /// Ends the place of a worker, and releases its shards.
     pub(crate) fn stop(&mut self, holder: &str) {
         self.leave(holder);
         let releases = self.shards_of(holder).iter().map(|number| release("a", self.held[number].token)).collect();
-        self.apply(self.now(), releases, Vec::new());
+        self.apply(self.now(), releases);
     }
 
     /// Lets one step of time pass, in which the workers react to what they have heard.
     pub(crate) fn step(&mut self) -> Applied {
         let now = self.now() + STEP_MS;
         let news = std::mem::take(&mut self.news);
-        let is_alive = |lease: &&Arc<Lease>| !self.silent.contains(holder_of(lease));
-        let item = |lease: &Arc<Lease>| RenewItem { token: lease.token, duration_ms: None, key: None };
+        let is_alive = |lease: &&LeaseView| !self.silent.contains(holder_of(lease));
+        let item = |lease: &LeaseView| RenewItem { token: lease.token, duration_ms: None, key: None };
         let items = match now % 5000 < STEP_MS {
             true => self.held.values().filter(is_alive).map(item).collect(),
             false => news.iter().filter(is_alive).map(item).collect(),
         };
         let mut commands: Vec<Command> = self.sessions.iter().copied().map(keep).collect();
         commands.push(Command::Renew(Renew { items }));
-        let drains =
-            |lease: &&Arc<Lease>| lease.standing().yield_at.is_some() && !self.stuck.contains(holder_of(lease));
+        let drains = |lease: &&LeaseView| lease.standing().yield_at.is_some() && !self.stuck.contains(holder_of(lease));
         commands.extend(news.iter().filter(is_alive).filter(drains).map(|lease| release("a", lease.token)));
-        self.apply(now, commands, Vec::new())
+        self.apply(now, commands)
     }
 
     pub(crate) fn run_for(&mut self, ms: u64) {
@@ -151,8 +145,8 @@ impl Crew {
         }
     }
 
-    fn apply(&mut self, now: u64, commands: Vec<Command>, options: Vec<Options>) -> Applied {
-        let applied = self.fixture.table.apply_with(LEADER, entry(now, commands), options, false);
+    fn apply(&mut self, now: u64, commands: Vec<Command>) -> Applied {
+        let applied = upgrade_and_apply(&mut self.fixture.table, entry(now, commands), false);
         if self.count <= SMALL && !applied.events.is_empty() {
             self.fixture.table.check_invariants();
         }
@@ -164,8 +158,8 @@ impl Crew {
                 self.last.insert(number, (hold.holder.clone(), now));
             }
             let Some(holder) = event.lease.holder.clone() else { continue };
-            let before = self.held.insert(number, event.lease.clone());
-            self.news.push(event.lease.clone());
+            let before = self.held.insert(number, event.lease());
+            self.news.push(event.lease());
             if event.kind == EventKind::Acquired {
                 assert!(before.is_none(), "the shard {number} has two holders");
                 let last = self.last.get(&number).filter(|(from, _)| *from != holder).cloned();

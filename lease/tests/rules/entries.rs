@@ -6,7 +6,7 @@ use tenure_lease::{
 };
 
 use super::fixture::{
-    Fixture, LEADER, START, acquire, delete, entry, granted, keep, key, labels, put, release, renew, waiting,
+    Fixture, LEADER, START, acquire, asking, delete, entry, granted, keep, key, labels, put, release, renew, waiting,
 };
 
 #[test]
@@ -47,7 +47,7 @@ fn every_command_is_refused_before_the_bootstrap() {
             renew(1),
             release("a", 1),
             keep(1),
-            Command::Acquire(Box::new(acquire("a", "x", "1"))),
+            asking(acquire("a", "x", "1")),
             Command::Put(Box::new(put("a"))),
             delete("a", false),
             super::fixture::detach("a", 1, tenure_lease::WaiterId(1)),
@@ -87,9 +87,12 @@ fn the_clock_never_goes_back() {
 fn renewal_in_the_same_entry_prevents_the_expiry() {
     let mut fixture = Fixture::new();
     let token = fixture.grant(0, "a", "x");
-    let applied = fixture.at(9000, [Command::Acquire(Box::new(acquire("a", "y", "1"))), renew(token)]);
+    let applied = fixture.at(9000, [asking(acquire("a", "y", "1")), renew(token)]);
     assert!(matches!(applied.outcomes[0], Outcome::Denied { .. }), "{:?}", applied.outcomes);
-    assert_eq!(applied.outcomes[1], Outcome::Renewed(vec![RenewResult::Renewed { duration_ms: 3000 }]));
+    assert_eq!(
+        applied.outcomes[1],
+        Outcome::Renewed { results: vec![RenewResult::Renewed { duration_ms: 3000 }], yields: None }
+    );
     assert_eq!(fixture.lease("a").deadline, Some(LeaseTime(12_000)));
 }
 
@@ -97,7 +100,7 @@ fn renewal_in_the_same_entry_prevents_the_expiry() {
 fn release_takes_effect_before_an_earlier_acquire_of_the_same_entry() {
     let mut fixture = Fixture::new();
     let token = fixture.grant(0, "a", "x");
-    let applied = fixture.at(1, [Command::Acquire(Box::new(acquire("a", "y", "1"))), release("a", token)]);
+    let applied = fixture.at(1, [asking(acquire("a", "y", "1")), release("a", token)]);
     assert!(granted(&applied.outcomes[0]) > token);
 }
 
@@ -105,7 +108,7 @@ fn release_takes_effect_before_an_earlier_acquire_of_the_same_entry() {
 fn expired_lease_is_free_for_the_acquires_of_the_same_entry() {
     let mut fixture = Fixture::new();
     let token = fixture.grant(0, "a", "x");
-    let applied = fixture.at(3001, [Command::Acquire(Box::new(acquire("a", "y", "1")))]);
+    let applied = fixture.at(3001, [asking(acquire("a", "y", "1"))]);
     assert!(granted(&applied.outcomes[0]) > token);
     let kinds: Vec<_> = applied.events.iter().map(|event| event.kind).collect();
     assert_eq!(kinds, [EventKind::Expired, EventKind::Acquired]);
@@ -118,7 +121,7 @@ fn one_entry_ends_at_most_two_thousand_leases_in_order_of_their_deadlines() {
         let mut acquire = acquire(&format!("n{number}"), "x", "1");
         // Leases that are acquired later expire sooner.
         acquire.duration_ms = 10_000 - number;
-        Command::Acquire(Box::new(acquire))
+        asking(acquire)
     });
     fixture.at(0, commands);
     let applied = fixture.tick(20_000);
@@ -135,12 +138,12 @@ fn one_entry_ends_at_most_two_thousand_leases_in_order_of_their_deadlines() {
 #[test]
 fn command_sees_an_expiry_even_if_the_entry_has_run_all_its_timers() {
     let mut fixture = Fixture::new();
-    fixture.at(0, (0..2010).map(|number| Command::Acquire(Box::new(acquire(&format!("n{number}"), "x", "1")))));
-    fixture.at(1, [Command::Acquire(Box::new(waiting("n2006", "w", "1", 60_000, 1)))]);
+    fixture.at(0, (0..2010).map(|number| asking(acquire(&format!("n{number}"), "x", "1"))));
+    fixture.at(1, [asking(waiting("n2006", "w", "1", 60_000, 1))]);
     fixture.keep_until(2000);
     let commands = [
-        Command::Acquire(Box::new(acquire("n2009", "y", "1"))),
-        Command::Acquire(Box::new(acquire("n2006", "y", "1"))),
+        asking(acquire("n2009", "y", "1")),
+        asking(acquire("n2006", "y", "1")),
         delete("n2008", false),
         Command::Put(Box::new(put("n2007"))),
         keep(1),
@@ -239,7 +242,7 @@ fn renewals_are_events_only_if_the_caller_wants_them() {
 #[test]
 fn event_has_the_time_of_its_change_if_that_is_stored() {
     let mut fixture = Fixture::new();
-    let mut applied = vec![fixture.at(1, [Command::Acquire(Box::new(acquire("a", "x", "1")))])];
+    let mut applied = vec![fixture.at(1, [asking(acquire("a", "x", "1"))])];
     let token = granted(&applied[0].outcomes[0]);
     applied.push(fixture.at(2, [renew(token)]));
     applied.push(fixture.tick(4000));

@@ -3,7 +3,7 @@
 
 use tenure_lease::{Command, LeaseTable, Outcome, Put, Refusal};
 
-use crate::fixture::{Fixture, LEADER, acquire, entry, labels, put, release, release_request};
+use crate::fixture::{Fixture, LEADER, acquire, asking, entry, labels, put, release, release_request};
 
 fn first_release() -> Fixture {
     let mut fixture = Fixture::new();
@@ -52,11 +52,8 @@ fn no_bar_is_forgotten_early_and_two_million_refuse_every_new_request() {
         let bars = (0..10_000).map(|n| release_request("a", "x", &(batch * 10_000 + n).to_string()));
         fixture.table.apply(LEADER, entry(1, bars), false);
     }
-    let commands = [
-        release_request("a", "x", "one more"),
-        Command::Acquire(Box::new(acquire("other.a", "x", "new"))),
-        Command::Acquire(Box::new(acquire("a", "x", "0"))),
-    ];
+    let commands =
+        [release_request("a", "x", "one more"), asking(acquire("other.a", "x", "new")), asking(acquire("a", "x", "0"))];
     let outcomes = fixture.table.apply(LEADER, entry(2, commands), false).outcomes;
     let refused = Outcome::Refused(Refusal::TooManyEnded { retry_ms: 300_000 });
     assert_eq!(outcomes[..2], [refused.clone(), refused]);

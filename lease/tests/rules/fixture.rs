@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use tenure_lease::{
-    Acquire, Applied, Command, Delete, Detach, Entry, Labels, Lease, LeaseKey, LeaseTable, LeaseTime, Limits,
-    MAX_AHEAD_MS, NoticeKind, Outcome, Put, RaftLeaderId, Release, ReleaseBy, ReleaseOutcome, Renew, RenewItem,
-    RenewResult, SessionId, UnixMillis, WaiterId,
-    engine::{self},
+    Acquire, Applied, Command, Delete, Detach, Entry, HoldResult, Labels, LeaseKey, LeaseTable, LeaseTime, LeaseView,
+    Limits, MAX_AHEAD_MS, NoticeKind, Outcome, Put, RaftLeaderId, Release, ReleaseBy, ReleaseOutcome, Renew, RenewItem,
+    RenewResult, SessionId, Terms, UnixMillis, WaiterId,
 };
 
 pub(crate) const LEADER: RaftLeaderId = RaftLeaderId { term: 1, node: 1 };
@@ -37,23 +36,21 @@ impl Fixture {
         for tick in ticks_before(self.table.clock(), now) {
             self.table.apply(LEADER, entry(tick, []), true);
         }
-        let applied = self.table.apply(LEADER, entry(now, commands), true);
+        let applied = upgrade_and_apply(&mut self.table, entry(now, commands), true);
         self.table.check_invariants();
         applied
     }
 
-    /// Applies an entry with one command and returns its outcome.
     pub(crate) fn of_version(version: u32) -> Self {
         let mut fixture = Self::new();
         fixture.table.use_version(version);
         fixture
     }
 
-    /// Applies the table's own commands at `now`, and goes on with a table that is restored from a snapshot.
-    pub(crate) fn execute(&mut self, now: u64, commands: Vec<engine::Command>) -> engine::Applied {
+    /// Applies one entry at `now`, and goes on with a table that is restored from a snapshot.
+    pub(crate) fn execute(&mut self, now: u64, commands: Vec<Command>) -> Applied {
         ticks_before(self.table.clock(), now).for_each(|tick| drop(self.tick(tick)));
-        let entry = engine::Entry { commands, ..engine::Entry::from_released(entry(now, []), Vec::new()) };
-        let applied = self.table.execute(LEADER, entry, false);
+        let applied = self.table.apply(LEADER, entry(now, commands), false);
         self.table.check_invariants();
         if !applied.events.is_empty() {
             let mut bytes = Vec::new();
@@ -61,12 +58,13 @@ impl Fixture {
             let restored = LeaseTable::restore(&mut &bytes[..]).expect("a written snapshot can be restored");
             restored.check_invariants();
             assert_eq!(restored.state_hash(), self.table.state_hash());
-            assert_eq!(restored.event_views_after(START), self.table.event_views_after(START));
+            assert_eq!(restored.events_after(START), self.table.events_after(START));
             self.table = restored;
         }
         applied
     }
 
+    /// Applies an entry with one command and returns its outcome.
     pub(crate) fn one(&mut self, now: u64, command: Command) -> Outcome {
         self.at(now, [command]).outcomes.remove(0)
     }
@@ -76,7 +74,7 @@ impl Fixture {
     }
 
     pub(crate) fn acquire(&mut self, now: u64, acquire: Acquire) -> Outcome {
-        self.one(now, Command::Acquire(Box::new(acquire)))
+        self.one(now, asking(acquire))
     }
 
     /// Acquires a free lease for a holder and returns the token.
@@ -91,7 +89,7 @@ impl Fixture {
     }
 
     pub(crate) fn renew(&mut self, now: u64, token: u64) -> RenewResult {
-        let Outcome::Renewed(mut results) = self.one(now, renew(token)) else {
+        let Outcome::Renewed { mut results, .. } = self.one(now, renew(token)) else {
             panic!("a renewal has another outcome")
         };
         results.remove(0)
@@ -111,7 +109,7 @@ impl Fixture {
         received
     }
 
-    pub(crate) fn lease(&self, name: &str) -> Arc<Lease> {
+    pub(crate) fn lease(&self, name: &str) -> LeaseView {
         self.table.get(&key(name)).expect("the lease exists")
     }
 
@@ -122,6 +120,21 @@ impl Fixture {
     pub(crate) fn queue(&self, name: &str) -> Vec<(u64, bool)> {
         self.table.queue(&key(name)).into_iter().map(|(id, attached)| (id.0, attached)).collect()
     }
+}
+
+/// Returns the cluster version that a command needs: 7 for terms, successors, yields and completions, and otherwise 0.
+pub(crate) fn version_for(command: &Command) -> u32 {
+    match command {
+        Command::Acquire(request) if request.1 != Terms::default() => 7,
+        Command::Release { successor: Some(_), .. } | Command::Yield(_) | Command::Complete(_) => 7,
+        _ => 0,
+    }
+}
+
+/// Raises a table to the version that the commands of an entry need, and applies the entry.
+pub(crate) fn upgrade_and_apply(table: &mut LeaseTable, entry: Entry, want_renewals: bool) -> Applied {
+    table.use_version(entry.commands.iter().map(version_for).max().unwrap_or(0));
+    table.apply(LEADER, entry, want_renewals)
 }
 
 /// Returns the stamps of the ticks before an entry at `now`. Without them, the entry could be stamped too far ahead of
@@ -171,6 +184,15 @@ pub(crate) fn waiting(name: &str, holder: &str, request_id: &str, wait_ms: u64, 
     Acquire { wait_ms, session: SessionId(session), ..acquire(name, holder, request_id) }
 }
 
+/// Returns the command for a request with the default terms.
+pub(crate) fn asking(acquire: Acquire) -> Command {
+    asking_with(acquire, Terms::default())
+}
+
+pub(crate) fn asking_with(acquire: Acquire, terms: Terms) -> Command {
+    Command::Acquire(Box::new((acquire, terms)))
+}
+
 pub(crate) fn renew(token: u64) -> Command {
     Command::Renew(Renew { items: vec![RenewItem { token, duration_ms: None, key: None }] })
 }
@@ -179,16 +201,25 @@ pub(crate) fn renew_for(token: u64, duration_ms: u32) -> Command {
     Command::Renew(Renew { items: vec![RenewItem { token, duration_ms: Some(duration_ms), key: None }] })
 }
 
+pub(crate) fn release_by(name: &str, by: ReleaseBy) -> Command {
+    Command::Release { release: Box::new(Release { key: key(name), by }), successor: None, result: None }
+}
+
+pub(crate) fn release_to(name: &str, token: u64, successor: &str) -> Command {
+    let release = Box::new(Release { key: key(name), by: ReleaseBy::Token(token) });
+    Command::Release { release, successor: Some(successor.into()), result: None }
+}
+
 pub(crate) fn release(name: &str, token: u64) -> Command {
-    Command::Release(Box::new(Release { key: key(name), by: ReleaseBy::Token(token) }))
+    release_by(name, ReleaseBy::Token(token))
 }
 
-pub(crate) fn result(failed: bool) -> Option<Arc<engine::HoldResult>> {
-    Some(Arc::new(engine::HoldResult { failed, code: 42, message: "why".into() }))
+pub(crate) fn result(failed: bool) -> Option<Arc<HoldResult>> {
+    Some(Arc::new(HoldResult { failed, code: 42, message: "why".into() }))
 }
 
-pub(crate) fn release_with(token: u64, result: Option<Arc<engine::HoldResult>>) -> engine::Command {
-    engine::Command::Release {
+pub(crate) fn release_with(token: u64, result: Option<Arc<HoldResult>>) -> Command {
+    Command::Release {
         release: Box::new(Release { key: key("a"), by: ReleaseBy::Token(token) }),
         successor: None,
         result,
@@ -196,10 +227,7 @@ pub(crate) fn release_with(token: u64, result: Option<Arc<engine::HoldResult>>) 
 }
 
 pub(crate) fn release_request(name: &str, holder: &str, request_id: &str) -> Command {
-    Command::Release(Box::new(Release {
-        key: key(name),
-        by: ReleaseBy::Request { holder: holder.into(), request_id: request_id.into() },
-    }))
+    release_by(name, ReleaseBy::Request { holder: holder.into(), request_id: request_id.into() })
 }
 
 pub(crate) fn keep(session: u64) -> Command {

@@ -1,8 +1,7 @@
 //! Groups whose shards and workers fail.
 
 use tenure_lease::{
-    Acquire, Command, Options, Quota, Quotas, Scope, Selector, Sender, WaiterId,
-    engine::{self, Group, LeaseView},
+    Acquire, Command, Entry, Group, LeaseView, Outcome, Quota, Quotas, Scope, Selector, Sender, WaiterId, Work,
 };
 
 use super::{
@@ -39,10 +38,8 @@ impl Fleet {
     }
 
     fn join(&mut self, name: &str) -> WaiterId {
-        let join =
-            engine::Command::Acquire(Box::new((Acquire { retention_ms: 1000, ..place(name) }, worker(self.count))));
-        let engine::Outcome::Queued { waiter, .. } = self.fixture.execute(self.now(), vec![join]).outcomes.remove(0)
-        else {
+        let join = Command::Acquire(Box::new((Acquire { retention_ms: 1000, ..place(name) }, worker(self.count))));
+        let Outcome::Queued { waiter, .. } = self.fixture.execute(self.now(), vec![join]).outcomes.remove(0) else {
             panic!("{name} has no place")
         };
         waiter
@@ -54,7 +51,7 @@ impl Fleet {
     }
 
     fn held(&self) -> Vec<LeaseView> {
-        let shards = self.fixture.table.views(&Scope::All, &Selector::default().with_subleases_of("a"));
+        let shards = self.fixture.table.list(&Scope::All, &Selector::default().with_subleases_of("a"));
         shards.into_iter().filter(|shard| shard.holder.is_some()).collect()
     }
 
@@ -63,7 +60,7 @@ impl Fleet {
     }
 
     fn group(&self) -> Option<Group> {
-        self.fixture.table.view_of(&key("a"))?.group()
+        self.fixture.table.get(&key("a"))?.group()
     }
 
     /// Releases all shards of a worker without a result.
@@ -73,9 +70,8 @@ impl Fleet {
     }
 
     fn run(&mut self, ms: u64, fails: impl Fn(&str, u32) -> bool) {
-        let plain = |command: Command| engine::Command::from_released(command, Options::default());
         for _ in 0..ms / STEP_MS {
-            let (mut commands, now) = (vec![plain(keep(1))], self.now() + STEP_MS);
+            let (mut commands, now) = (vec![keep(1)], self.now() + STEP_MS);
             for shard in self.held().iter().filter(|shard| !self.dead.iter().any(|dead| dead == holder_of(shard))) {
                 let (name, number) = (holder_of(shard), shard.number().expect("it is a shard"));
                 commands.push(if fails(name, number) {
@@ -84,7 +80,7 @@ impl Fleet {
                 } else if shard.standing().yield_at.is_some() {
                     release_with(shard.token, None)
                 } else {
-                    plain(renew(shard.token))
+                    renew(shard.token)
                 });
             }
             self.fixture.execute(now, commands);
@@ -115,7 +111,8 @@ fn failing_shard_waits_longer_each_time_visits_all_workers_and_harms_no_other() 
 fn broken_worker_loses_its_share_and_earns_it_back_with_one_shard() {
     let mut fleet = Fleet::new(8, &["bad", "good"]);
     fleet.run(3000, |name, _| name == "bad");
-    assert_eq!((fleet.load("good"), fleet.fixture.table.are_left_out(&key("a"), 2)), (8, vec![true, false]));
+    let places = fleet.fixture.table.first_waiters(&key("a"), 2);
+    assert_eq!((fleet.load("good"), places.iter().map(|place| place.is_left_out).collect()), (8, vec![true, false]));
     fleet.run(217_000, |name, _| name == "bad");
     assert_eq!(fleet.failures.iter().map(|it| it.0 / 1000).collect::<Vec<_>>(), [2, 2, 2, 2, 32, 92, 212]);
     fleet.run(260_000, |_, _| false);
@@ -175,7 +172,7 @@ fn table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_i
     let mut fleet = Fleet::of_version(7, 1, &[]);
     fleet.join("x");
     fleet.run(3000, |_, _| true);
-    assert_eq!((fleet.failures.len(), fleet.held()[0].work()), (10, &engine::Work::default()));
+    assert_eq!((fleet.failures.len(), fleet.held()[0].work()), (10, &Work::default()));
 }
 
 #[test]
@@ -231,13 +228,13 @@ fn groups_that_start_together_share_one_quota_and_workers_of_one_group_one_room(
         let mut join = |(group, name)| {
             let acquire = Acquire { key: key(group), holder_data: vec![0; 4_000].into(), ..place(name) };
             let quotas = Quotas { principal: Quota { bytes: Some(100_000), ..Quota::default() }, ..Quotas::default() };
-            let entry = engine::Entry {
+            let entry = Entry {
                 proposer: LEADER,
-                commands: vec![engine::Command::Acquire(Box::new((acquire, worker(20))))],
+                commands: vec![Command::Acquire(Box::new((acquire, worker(20))))],
                 senders: vec![Sender { principal: Some("alice".into()), quotas: Some(quotas.into()) }],
-                ..engine::Entry::default()
+                ..Entry::default()
             };
-            matches!(fixture.table.execute(LEADER, entry, false).outcomes[0], engine::Outcome::Queued { .. })
+            matches!(fixture.table.apply(LEADER, entry, false).outcomes[0], Outcome::Queued { .. })
         };
         assert_eq!([("a", "x"), ("a", "y"), ("b", "x")].map(&mut join), admitted);
         fixture.table.check_invariants();

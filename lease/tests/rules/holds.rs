@@ -5,7 +5,7 @@ use tenure_lease::{
     RenewItem, RenewResult, Scope, Selector,
 };
 
-use super::fixture::{Fixture, acquire, delete, granted, key, labels, put, release, renew_for};
+use super::fixture::{Fixture, acquire, asking, delete, granted, key, labels, put, release, renew_for};
 
 fn lost(result: &RenewResult) -> (EndReason, Option<String>) {
     let RenewResult::Lost(lost) = result else { panic!("not lost: {result:?}") };
@@ -25,7 +25,7 @@ fn acquire_creates_the_lease_in_the_same_change() {
         annotations: labels(&[("c", "d")]),
         ..acquire("a", "x", "1")
     };
-    let applied = fixture.at(7, [Command::Acquire(Box::new(asked))]);
+    let applied = fixture.at(7, [asking(asked)]);
     let Outcome::Granted { lease, must_renew: false } = &applied.outcomes[0] else { panic!("{:?}", applied.outcomes) };
     assert_eq!((lease.create_revision, lease.revision, lease.renew_revision), (lease.token, lease.token, lease.token));
     assert_eq!((lease.state, lease.holder.as_deref(), lease.transitions), (LeaseState::Held, Some("x"), 0));
@@ -99,7 +99,7 @@ fn expired_lease_cannot_be_renewed() {
         (EndReason::Expired, None),
         "the renewal did not name the lease, so it does not get the holder"
     );
-    let Outcome::Renewed(results) = fixture.one(3005, named(token, key("a"))) else { panic!() };
+    let Outcome::Renewed { results, .. } = fixture.one(3005, named(token, key("a"))) else { panic!() };
     assert_eq!(lost(&results[0]), (EndReason::Expired, Some("y".into())));
     fixture.tick(303_002);
     assert_eq!(
@@ -121,7 +121,7 @@ fn renewal_past_the_deadline_succeeds_while_nothing_has_expired_it() {
 fn renewal_never_shortens_a_deadline() {
     let mut fixture = Fixture::new();
     let token = fixture.grant(0, "a", "x");
-    let Outcome::Renewed(results) = fixture.one(100, renew_for(token, 1000)) else { panic!() };
+    let Outcome::Renewed { results, .. } = fixture.one(100, renew_for(token, 1000)) else { panic!() };
     assert_eq!(results, [RenewResult::Renewed { duration_ms: 1000 }]);
     assert_eq!(fixture.lease("a").deadline, Some(LeaseTime(3000)));
     assert_eq!(fixture.lease("a").duration_ms, 1000);
@@ -151,11 +151,11 @@ fn renewal_that_names_another_lease_is_lost() {
     fixture.grant(0, "b", "y");
     for (wrong, holder) in [(key("b"), Some("y".to_owned())), (key("c"), None), (LeaseKey::trusted("other", "a"), None)]
     {
-        let Outcome::Renewed(results) = fixture.one(1, named(token, wrong)) else { panic!() };
+        let Outcome::Renewed { results, .. } = fixture.one(1, named(token, wrong)) else { panic!() };
         assert_eq!(lost(&results[0]), (EndReason::WrongLease, holder));
     }
     assert_eq!(fixture.lease("a").deadline, Some(LeaseTime(3000)), "nothing was renewed");
-    let Outcome::Renewed(results) = fixture.one(1, named(token, key("a"))) else { panic!() };
+    let Outcome::Renewed { results, .. } = fixture.one(1, named(token, key("a"))) else { panic!() };
     assert_eq!(results, [RenewResult::Renewed { duration_ms: 3000 }]);
 }
 
@@ -181,7 +181,7 @@ fn message_of_many_renewals_is_answered_item_by_item() {
         .map(|(token, duration_ms)| RenewItem { token, duration_ms: Some(duration_ms), key: None })
         .collect();
     let applied = fixture.at(1_000, [Command::Renew(Renew { items })]);
-    let Outcome::Renewed(results) = &applied.outcomes[0] else { panic!("{:?}", applied.outcomes) };
+    let Outcome::Renewed { results, .. } = &applied.outcomes[0] else { panic!("{:?}", applied.outcomes) };
     assert_eq!(results.len(), 22);
     for (n, result) in results.iter().enumerate() {
         match result {
@@ -213,7 +213,7 @@ fn reclaim_fences_the_old_process_of_the_same_holder() {
     let mut fixture = Fixture::new();
     let old = fixture.grant(0, "a", "x");
     fixture.enqueue(1, "a", "w");
-    let applied = fixture.at(2, [Command::Acquire(Box::new(Acquire { reclaim: true, ..acquire("a", "x", "again") }))]);
+    let applied = fixture.at(2, [asking(Acquire { reclaim: true, ..acquire("a", "x", "again") })]);
     let new = granted(&applied.outcomes[0]);
     assert!(new > old);
     let event = &applied.events[0];

@@ -4,12 +4,9 @@ mod accounts;
 mod removal;
 
 use tenure_lease::{
-    Acquire, Quota, Quotas, Refusal, Sender, Terms, UnixMillis,
-    engine::{
-        Attend, Command, Complete, EndReason, Entry, Job, JobAction,
-        JobState::{self, *},
-        LeaseView, NextRun, NoticeKind, Outcome,
-    },
+    Acquire, Attend, Command, Complete, EndReason, Entry, Job, JobAction,
+    JobState::{self, *},
+    LeaseView, NextRun, NoticeKind, Outcome, Quota, Quotas, Refusal, Sender, Terms, UnixMillis,
 };
 
 use super::fixture::{Fixture, LEADER, entry, key, release_with, result, waiting};
@@ -47,11 +44,11 @@ impl Cron {
     }
 
     fn view(&self) -> LeaseView {
-        self.0.table.view_of(&key("a")).expect("the lease exists")
+        self.0.table.get(&key("a")).expect("the lease exists")
     }
 
     fn job(&self) -> Job {
-        self.0.table.view_of(&key("a")).and_then(|lease| lease.work().job.as_deref().cloned()).unwrap_or_default()
+        self.0.table.get(&key("a")).and_then(|lease| lease.work().job.as_deref().cloned()).unwrap_or_default()
     }
 
     fn states(&self, second: u64) -> Vec<JobState> {
@@ -79,8 +76,7 @@ impl Cron {
     }
 
     fn request(&self, due: Option<u64>) -> Box<(Acquire, Terms)> {
-        let mut terms = Terms::default();
-        terms.due_time = due.map(wall);
+        let terms = Terms { due_time: due.map(wall), ..Terms::default() };
         Box::new((waiting("a", "r", &self.0.table.revision().to_string(), 60_000, 1), terms))
     }
 
@@ -246,7 +242,7 @@ fn record_counts_for_quotas_and_only_schedules_create_it() {
         let outcome = cron
             .0
             .table
-            .execute(LEADER, Entry { proposer: LEADER, commands, senders, ..Entry::default() }, false)
+            .apply(LEADER, Entry { proposer: LEADER, commands, senders, ..Entry::default() }, false)
             .outcomes
             .remove(0);
         assert_eq!(!matches!(outcome, Outcome::Refused(Refusal::QuotaExceeded { .. })), fits, "{outcome:?}");

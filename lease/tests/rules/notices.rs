@@ -15,7 +15,7 @@ fn forced_delete_denies_every_waiter_and_revokes_the_hold() {
     assert_eq!(notices(&applied), waiters.map(|id| (1, id, NoticeKind::Denied(lease.clone()))));
     assert_eq!(applied.events.len(), 1);
     assert_eq!(applied.events[0].reason(), Some(EndReason::Revoked));
-    let Outcome::Renewed(results) = fixture.one(2, renew(token)) else { panic!() };
+    let Outcome::Renewed { results, .. } = fixture.one(2, renew(token)) else { panic!() };
     assert!(matches!(&results[0], tenure_lease::RenewResult::Lost(lost) if lost.reason == EndReason::Revoked));
     assert_eq!(fixture.table.totals().waiters, 0);
 }

@@ -3,7 +3,7 @@
 use tenure_lease::{Command, EndReason, Entry, Outcome, PutHold, Refusal, ReleaseOutcome, RenewResult, Sender};
 
 use super::{
-    fixture::{Fixture, LEADER, acquire, entry, granted, put, queued, release, released, waiting},
+    fixture::{Fixture, LEADER, acquire, asking, entry, granted, put, queued, release, released, waiting},
     random_commands::{bytes, restore},
 };
 
@@ -38,7 +38,7 @@ fn millions_of_holds_are_never_refused_and_take_no_more_memory() {
     let clients: Vec<String> = (0..64).map(|client| format!("c{client}")).collect();
     let mut releases = Vec::new();
     for number in 1..=33_000 {
-        let acquires = clients.iter().map(|it| Command::Acquire(Box::new(acquire(it, "x", &id(it, number)))));
+        let acquires = clients.iter().map(|it| asking(acquire(it, "x", &id(it, number))));
         let skipped = releases.len();
         let applied = fixture.table.apply(LEADER, entry(number * 5 / 2, releases.drain(..).chain(acquires)), false);
         releases.extend(clients.iter().zip(&applied.outcomes[skipped..]).map(|(it, its)| release(it, granted(its))));
@@ -101,7 +101,7 @@ fn floor_binds_one_client_of_one_principal_in_one_namespace() {
     fixture.pair(0, "a", &id("c", 9));
     fixture.pair(0, "a", &id("d", 1));
     fixture.pair(0, "other.a", &id("c", 1));
-    let command = Command::Acquire(Box::new(acquire("a", "x", &id("c", 1))));
+    let command = asking(acquire("a", "x", &id("c", 1)));
     let senders = vec![Sender { principal: Some("user:b".into()), quotas: None }];
     granted(&fixture.table.apply(LEADER, Entry { senders, ..entry(0, [command]) }, false).outcomes[0]);
 }

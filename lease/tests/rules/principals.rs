@@ -8,7 +8,7 @@ use tenure_lease::{
 };
 
 use super::fixture::{
-    Fixture, LEADER, acquire, close, detach, entry, granted, keep, key, labels, notices, put, queued, release,
+    Fixture, LEADER, acquire, asking, close, detach, entry, granted, keep, key, labels, notices, put, queued, release,
     release_request, released, renew, waiting,
 };
 
@@ -40,15 +40,16 @@ impl Fixture {
 }
 
 fn acquiring(acquire: tenure_lease::Acquire) -> Command {
-    Command::Acquire(Box::new(acquire))
+    asking(acquire)
 }
 
 fn is_renewed(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Renewed(results) if matches!(results[..], [RenewResult::Renewed { .. }]))
+    matches!(outcome, Outcome::Renewed { results, .. } if matches!(results[..], [RenewResult::Renewed { .. }]))
 }
 
 fn is_unknown(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Renewed(results) if matches!(&results[..], [RenewResult::Lost(lost)] if lost.reason == EndReason::UnknownToken))
+    let Outcome::Renewed { results, .. } = outcome else { return false };
+    matches!(&results[..], [RenewResult::Lost(lost)] if lost.reason == EndReason::UnknownToken)
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! snapshot, and no bytes make the snapshot reader panic.
 
 use super::{
-    fixture::{LEADER, START, entry, ticks_before},
+    fixture::{LEADER, START, entry, ticks_before, upgrade_and_apply},
     naive::NaiveTable,
     random_commands::{
         CAPACITIES, LEASES, LIMITS, NAMES, QUARANTINE, RUNS, RandomCommand, Round, TERMS, WORKERS, bootstrapped, bytes,
@@ -10,12 +10,9 @@ use super::{
     },
 };
 use proptest::{collection::vec, prelude::*, sample::Index};
-use tenure_lease::{
-    HoldChange, LeaseTable, Release, ReleaseBy, UnixMillis,
-    engine::{self, AbandonedRequest},
-};
+use tenure_lease::{AbandonedRequest, Command, Entry, HoldChange, LeaseTable, Release, ReleaseBy, UnixMillis};
 
-/// Returns commands without options, for so many leases.
+/// Returns commands without terms, for so many leases.
 fn plain_command(leases: usize) -> impl Strategy<Value = RandomCommand> {
     let name = 0..leases;
     let duration = prop_oneof![Just(None), Just(Some(300)), Just(Some(4000))];
@@ -141,7 +138,7 @@ fn run_command() -> impl Strategy<Value = RandomCommand> {
     ]
 }
 
-/// Returns a run that begins without options, as a cluster does before its upgrade, and then makes room for subleases.
+/// Returns a run that begins without terms, as a cluster does before its upgrade, and then makes room for subleases.
 fn rounds_of(command: impl Strategy<Value = RandomCommand>, longest: usize) -> impl Strategy<Value = Vec<Round>> {
     let elapsed_ms = prop_oneof![
         20 => 0..3_u64,
@@ -204,10 +201,10 @@ fn table_after(rounds: &[Round]) -> LeaseTable {
         for tick in ticks_before(table.clock(), now) {
             table.apply(LEADER, entry(tick, []), false);
         }
-        let (commands, options) = commands(round, &naive);
+        let commands = commands(round, &naive);
         // The naive table only supplies tokens and waiters that are likely to exist.
-        naive.apply(now, &commands, &options, &[]);
-        table.apply_with(LEADER, entry(now, commands), options, false);
+        naive.apply(now, &commands, &[]);
+        upgrade_and_apply(&mut table, entry(now, commands), false);
     }
     table
 }
@@ -259,15 +256,15 @@ fn rounds_with_leaves() -> impl Strategy<Value = Vec<Round>> {
 }
 
 /// Replaces the releases by request id in an entry with one Abandon of all their requests, which it returns.
-fn abandon_instead_of_release(entry: &mut engine::Entry) -> Vec<AbandonedRequest> {
+fn abandon_instead_of_release(entry: &mut Entry) -> Vec<AbandonedRequest> {
     let mut requests = Vec::new();
     entry.commands.retain(|command| {
-        let engine::Command::Release { release, .. } = command else { return true };
+        let Command::Release { release, .. } = command else { return true };
         let Release { key, by: ReleaseBy::Request { holder, request_id } } = (**release).clone() else { return true };
         requests.push(AbandonedRequest { key, holder, request_id });
         false
     });
-    entry.commands.push(engine::Command::Abandon(requests.clone()));
+    entry.commands.push(Command::Abandon(requests.clone()));
     requests
 }
 
@@ -285,20 +282,20 @@ fn abandon_at_random(rounds: &[Round]) {
         // The pauses of an hour would only cost time.
         now += round.elapsed_ms.min(11_000);
         for tick in ticks_before(table.clock(), now) {
-            naive.apply(tick, &[], &[], &[]);
+            naive.apply(tick, &[], &[]);
             table.apply(LEADER, entry(tick, []), false);
             twin.apply(LEADER, entry(tick, []), false);
         }
-        let (commands, options) = commands(round, &naive);
-        naive.apply(now, &commands, &options, &[]);
-        let mut entry = engine::Entry::from_released(entry(now, commands), options);
+        let commands = commands(round, &naive);
+        naive.apply(now, &commands, &[]);
+        let mut entry = entry(now, commands);
         let requests = abandon_instead_of_release(&mut entry);
-        let applied = table.execute(LEADER, entry.clone(), false);
-        let by_twin = twin.execute(LEADER, entry, false);
+        let applied = table.apply(LEADER, entry.clone(), false);
+        let by_twin = twin.apply(LEADER, entry, false);
         table.check_invariants();
         assert_eq!((&applied.outcomes, &applied.events), (&by_twin.outcomes, &by_twin.events), "at {now}");
         let dead_tokens = Vec::from_iter(applied.closed.iter().filter(|it| it.process_died).map(|it| it.token));
-        for event in applied.released().events {
+        for event in applied.events {
             let Some(hold) = event.ended.as_ref().filter(|hold| dead_tokens.contains(&hold.token)) else { continue };
             let lease = event.lease.name.split(':').next();
             let is_named = requests.iter().any(|it| Some(&*it.key.name) == lease && it.holder == hold.holder);

@@ -4,7 +4,9 @@ use tenure_lease::{
     Acquire, Command, EndReason, EventKind, LeaseState, LeaseTime, Limits, NoticeKind, Outcome, Refusal, WaiterId,
 };
 
-use super::fixture::{Fixture, acquire, detach, granted, grants, key, notices, queued, release, renew, waiting};
+use super::fixture::{
+    Fixture, acquire, asking, detach, granted, grants, key, notices, queued, release, renew, waiting,
+};
 
 #[test]
 fn waiters_are_granted_in_the_order_of_their_enqueueing() {
@@ -25,7 +27,7 @@ fn waiters_are_granted_in_the_order_of_their_enqueueing() {
 fn enqueueing_has_no_event_and_keeps_the_revision() {
     let mut fixture = Fixture::new();
     let token = fixture.grant(0, "a", "x");
-    let applied = fixture.at(1, [Command::Acquire(Box::new(waiting("a", "y", "1", 5000, 1)))]);
+    let applied = fixture.at(1, [asking(waiting("a", "y", "1", 5000, 1))]);
     let Outcome::Queued { position: 1, waiter, lease } = &applied.outcomes[0] else { panic!() };
     assert_eq!((waiter.0, lease.token, lease.waiters, lease.revision), (token + 1, token, 1, token));
     assert!(applied.events.is_empty() && applied.notices.is_empty());
@@ -187,7 +189,7 @@ fn detach_through_another_session_is_ignored() {
     let mut fixture = Fixture::new();
     fixture.grant(0, "a", "x");
     let waiter = fixture.enqueue(0, "a", "y");
-    let applied = fixture.at(1, [Command::Acquire(Box::new(waiting("a", "y", "y", 60_000, 2)))]);
+    let applied = fixture.at(1, [asking(waiting("a", "y", "y", 60_000, 2))]);
     assert_eq!(notices(&applied), [(1, waiter.0, NoticeKind::Moved)]);
     assert_eq!(fixture.one(2, detach("a", 1, waiter)), Outcome::Done);
     assert_eq!(fixture.queue("a"), [(waiter.0, true)]);

@@ -4,14 +4,17 @@
 use std::{ops::Range, sync::Arc};
 
 use tenure_lease::{
-    Acquire, Applied, Attachment, Command, Delete, Detach, Entry, HoldChange, LeaseState, LeaseTable, Limits,
-    NoticeKind, Options, Outcome, Put, QUARANTINE_HOLDER, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem,
-    RenewResult, Replace, RestoreError, Revoke, Scope, Selector, Sender, SessionId, SetData, Share, Terms, UnixMillis,
-    WaiterId,
+    Acquire, Applied, Attachment, Command, Complete, Delete, Detach, Entry, EventView, HoldChange, LeaseState,
+    LeaseTable, LeaseView, Limits, NoticeKind, Outcome, Put, QUARANTINE_HOLDER, QueuePlace, RaftLeaderId, Refusal,
+    ReleaseBy, Renew, RenewItem, RenewResult, Replace, RestoreError, Revoke, Scope, Selector, Sender, SessionId,
+    SetData, Share, Terms, UnixMillis, WaiterId, Yield,
 };
 
 use super::{
-    fixture::{LEADER, START, close, entry, keep, key, release, release_request, ticks_before},
+    fixture::{
+        LEADER, START, asking_with, close, entry, keep, key, release, release_by, release_request, release_to,
+        ticks_before, version_for,
+    },
     naive::{EventSummary, LeaseSummary, NaiveTable, NoticeSummary, OutcomeSummary},
 };
 
@@ -124,27 +127,9 @@ fn set_capacity(table: &mut LeaseTable, (holds, bars): (usize, usize)) {
     table.set_numbered_capacity(bars / 3 * 2);
 }
 
-/// Returns the commands of a round, and the options of each.
-pub(crate) fn commands(round: &Round, naive: &NaiveTable) -> (Vec<Command>, Vec<Options>) {
-    round.commands.iter().map(|random| (command(random, naive), options(random, naive))).unzip()
-}
-
-fn options(random: &RandomCommand, naive: &NaiveTable) -> Options {
-    let mut options = Options::default();
-    match *random {
-        RandomCommand::Acquire { terms: number, .. } => options.terms = terms(number),
-        RandomCommand::Repeat { request, .. } => {
-            options.terms = recent(&naive.requests, request).map(|(_, terms)| terms).unwrap_or_default();
-        }
-        RandomCommand::ReleaseTo { successor, .. } => options.successor = Some(format!("h{successor}").into()),
-        RandomCommand::Yield { drain, successor, .. } => {
-            (options.yields, options.terms.drain_ms) = (true, drain);
-            options.successor = successor.map(|holder| format!("h{holder}").into());
-        }
-        RandomCommand::Complete { .. } => options.completes = true,
-        _ => {}
-    }
-    options
+/// Returns the commands of a round.
+pub(crate) fn commands(round: &Round, naive: &NaiveTable) -> Vec<Command> {
+    round.commands.iter().map(|random| command(random, naive)).collect()
 }
 
 fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
@@ -162,17 +147,19 @@ fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
         RandomCommand::ReleaseToken { name, token, undelivered } => {
             let token = pick_token(naive, token);
             let by = if undelivered { ReleaseBy::Undelivered(token) } else { ReleaseBy::Token(token) };
-            Command::Release(Box::new(Release { key: key(NAMES[name]), by }))
+            release_by(NAMES[name], by)
         }
-        RandomCommand::ReleaseTo { name, token, .. } => release(NAMES[name], pick_token(naive, token)),
+        RandomCommand::ReleaseTo { name, token, successor } => {
+            release_to(NAMES[name], pick_token(naive, token), &format!("h{successor}"))
+        }
         RandomCommand::Repeat { request, wait, session } => {
-            let Some((acquire, _)) = recent(&naive.requests, request) else { return keep(session) };
+            let Some((acquire, terms)) = recent(&naive.requests, request) else { return keep(session) };
             let session = SessionId(if wait == 0 { 0 } else { session });
-            Command::Acquire(Box::new(Acquire { wait_ms: wait, session, ..acquire }))
+            asking_with(Acquire { wait_ms: wait, session, ..acquire }, terms)
         }
         RandomCommand::ReleaseRequest { name, holder, id } => {
             let by = ReleaseBy::Request { holder: format!("h{holder}").into(), request_id: request_id(id) };
-            Command::Release(Box::new(Release { key: key(NAMES[name]), by }))
+            release_by(NAMES[name], by)
         }
         RandomCommand::Leave { request } => recent(&naive.requests, request)
             .map_or(keep(1), |(acquire, _)| release_request(&acquire.key.name, &acquire.holder, &acquire.request_id)),
@@ -183,11 +170,21 @@ fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
         RandomCommand::ReleaseYielding { token } => {
             recent(&naive.yielding(), token).map_or(keep(1), |(token, name)| release(&name, token))
         }
-        RandomCommand::Revoke { name, token }
-        | RandomCommand::Yield { name, token, .. }
-        | RandomCommand::Complete { name, token } => {
+        RandomCommand::Revoke { name, token } => {
             Command::Revoke(Box::new(Revoke { key: key(NAMES[name]), token: pick_token(naive, token) }))
         }
+        RandomCommand::Yield { name, token, drain, successor } => Command::Yield(Box::new(Yield {
+            key: key(NAMES[name]),
+            token: pick_token(naive, token),
+            drain_ms: drain,
+            successor: successor.map(|holder| format!("h{holder}").into()),
+        })),
+        RandomCommand::Complete { name, token } => Command::Complete(Box::new(Complete {
+            key: key(NAMES[name]),
+            token: pick_token(naive, token),
+            result: None,
+            next: None,
+        })),
         RandomCommand::SetData { name, token, bytes, sequence } => Command::SetData(Box::new(SetData {
             key: key(NAMES[name]),
             token: pick_token(naive, token),
@@ -199,8 +196,8 @@ fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
         }
         RandomCommand::Keep { session, close: false } => keep(session),
         RandomCommand::Keep { session, close: true } => close(session),
-        RandomCommand::Acquire { name, holder, id, odd, wait, reclaim, session, .. } => {
-            Command::Acquire(Box::new(Acquire {
+        RandomCommand::Acquire { name, holder, id, odd, wait, reclaim, session, terms: number } => {
+            let acquire = Acquire {
                 key: key(NAMES[name]),
                 holder: if holder == QUARANTINE { QUARANTINE_HOLDER.into() } else { format!("h{holder}").into() },
                 // The duration follows from the request id, so that most repeated requests have the same parameters.
@@ -213,7 +210,8 @@ fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
                 retention_ms: [500, 50_000][id % 2],
                 labels: Arc::default(),
                 annotations: Arc::default(),
-            }))
+            };
+            asking_with(acquire, terms(number))
         }
         RandomCommand::Detach { waiter, session } => {
             let (name, waiter) = recent(&naive.waiters, waiter).unwrap_or(("a".into(), 3));
@@ -250,7 +248,7 @@ fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
 
 fn outcome_summary(outcome: &Outcome) -> OutcomeSummary {
     match outcome {
-        Outcome::Renewed(results) => {
+        Outcome::Renewed { results, .. } => {
             let one = |result: &RenewResult| match result {
                 RenewResult::Renewed { duration_ms } => Ok(*duration_ms),
                 RenewResult::Lost(lost) => Err((lost.reason, lost.holder.as_ref().map(ToString::to_string))),
@@ -268,10 +266,16 @@ fn outcome_summary(outcome: &Outcome) -> OutcomeSummary {
         Outcome::Released { outcome, lease } => {
             OutcomeSummary::Released { outcome: *outcome, token: lease.as_ref().map(|lease| lease.token) }
         }
+        Outcome::ShardsMismatch { in_use } => OutcomeSummary::ShardsMismatch { in_use: *in_use },
+        Outcome::Yielding { lease } => OutcomeSummary::Yielding { token: lease.token },
+        Outcome::NoSuchWaiter { lease } => OutcomeSummary::NoSuchWaiter { token: lease.token, waiters: lease.waiters },
+        Outcome::Completed { lease } => OutcomeSummary::Completed { revision: lease.revision },
+        Outcome::NotARun { lease } => OutcomeSummary::NotARun { token: lease.token, waiters: lease.waiters },
         Outcome::Put { lease } => OutcomeSummary::Put { revision: lease.revision },
         Outcome::Deleted { lease } => OutcomeSummary::Deleted { token: lease.token, waiters: lease.waiters },
         Outcome::Done => OutcomeSummary::Done,
         Outcome::Refused(refusal) => OutcomeSummary::Refused(refusal.clone()),
+        Outcome::Abandoned(_) | Outcome::Job { .. } => panic!("no random command has the outcome {outcome:?}"),
     }
 }
 
@@ -280,6 +284,7 @@ fn notice_summaries(applied: &Applied) -> Vec<NoticeSummary> {
         let (session, waiter) = (notice.session.0, notice.waiter.0);
         match &notice.kind {
             NoticeKind::Granted(lease) => NoticeSummary::Granted(session, waiter, lease.token),
+            NoticeKind::Offered(shard) => NoticeSummary::Offered(session, waiter, shard.token),
             NoticeKind::Denied(_) => NoticeSummary::Denied(session, waiter),
             NoticeKind::Ended(reason) => NoticeSummary::Ended(session, waiter, *reason),
             NoticeKind::Moved => NoticeSummary::Moved(session, waiter),
@@ -289,7 +294,7 @@ fn notice_summaries(applied: &Applied) -> Vec<NoticeSummary> {
 }
 
 fn event_summaries(applied: &Applied) -> Vec<EventSummary> {
-    let one = |event: &Arc<tenure_lease::Event>| {
+    let one = |event: &EventView| {
         let ended =
             event.ended.as_ref().map(|hold| (hold.token, hold.end_reason.expect("an ended hold has an end reason")));
         (event.revision, event.kind as u8, event.lease.name.to_string(), ended)
@@ -302,11 +307,12 @@ pub(crate) fn lease_summaries(table: &LeaseTable) -> Vec<LeaseSummary> {
     leases.extend(table.leases().subleases().map(|sublease| sublease.to_lease()));
     leases.sort_by(|one, other| one.name.cmp(&other.name));
     let offered = |name: &str, id| table.offered(&key(name), id).iter().map(|shard| shard.token).collect();
+    let terms = |place: QueuePlace| (place.terms, place.is_successor);
     let facts = |name: &str, token| {
         let facts = table.hold_facts(&key(name), token);
         (token, facts.due_time, facts.is_done, facts.renew_time)
     };
-    let one = |lease: Arc<tenure_lease::Lease>| LeaseSummary {
+    let one = |lease: LeaseView| LeaseSummary {
         name: lease.name.to_string(),
         holder: lease.holder.as_ref().map(ToString::to_string),
         last_holder: lease.last_holder.as_ref().map(ToString::to_string),
@@ -327,7 +333,7 @@ pub(crate) fn lease_summaries(table: &LeaseTable) -> Vec<LeaseSummary> {
         priority: lease.standing().priority,
         subleases: lease.standing().is_placeholder.then(|| lease.standing().subleases),
         yield_at: lease.standing().yield_at.map(|time| time.0),
-        waiter_terms: table.waiter_terms(&key(&lease.name), usize::MAX),
+        waiter_terms: table.first_waiters(&key(&lease.name), usize::MAX).into_iter().map(terms).collect(),
         shards: lease.standing().shards,
         offered: table.queue(&key(&lease.name)).into_iter().map(|(id, _)| offered(&lease.name, id)).collect(),
         due_time: lease.standing().due_time,
@@ -362,7 +368,7 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
     let mut now = 0;
     for round in rounds {
         now += round.elapsed_ms;
-        let (commands, options) = commands(round, &naive);
+        let commands = commands(round, &naive);
         // The format of snapshots changes in the middle of a run, as it does in a cluster that was upgraded.
         let version = |command: &Command| match command {
             Command::Revoke(_) => 6,
@@ -370,7 +376,7 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
             Command::SetLimits { leases_per_namespace: Some(limit), .. } if limit % 4 == 0 => 9,
             Command::SetLimits { leases_per_namespace: Some(limit), .. } if limit % 2 == 0 => 8,
             Command::SetLimits { .. } => 7,
-            _ => 0,
+            other => version_for(other),
         };
         naive.version = commands.iter().map(version).fold(naive.version, u32::max);
         table.use_version(naive.version);
@@ -378,7 +384,7 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
         if round.inert {
             let hash = table.state_hash();
             let another = RaftLeaderId { term: 9, node: 9 };
-            let applied = table.apply_with(another, entry(now + 1_000_000, commands), options, false);
+            let applied = table.apply(another, entry(now + 1_000_000, commands), false);
             assert!(applied.outcomes.iter().all(|outcome| *outcome == Outcome::Refused(Refusal::Inert)));
             assert_eq!(table.state_hash(), hash);
             continue;
@@ -386,11 +392,10 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
         let ticks = ticks_before(table.clock(), now).map(|tick| (tick, Vec::new(), Vec::new())).collect::<Vec<_>>();
         for (now, commands, senders) in ticks.into_iter().chain([(now, commands, round.senders())]) {
             let next_timer = twin.next_timer();
-            let options = &options[..commands.len()];
-            let (outcomes, notices, events) = naive.apply(now, &commands, options, &senders);
+            let (outcomes, notices, events) = naive.apply(now, &commands, &senders);
             let entry = Entry { senders, ..entry(now, commands.clone()) };
-            let applied = table.apply_with(LEADER, entry.clone(), options.to_vec(), false);
-            let by_twin = twin.apply_with(LEADER, entry, options.to_vec(), false);
+            let applied = table.apply(LEADER, entry.clone(), false);
+            let by_twin = twin.apply(LEADER, entry, false);
             if commands.is_empty() && next_timer.is_none_or(|timer| now <= timer.0) {
                 assert!(
                     applied.events.is_empty() && applied.notices.is_empty(),

@@ -1,11 +1,9 @@
 //! Releases: they are idempotent, and grant the lease to the next waiter in the same change.
 
-use tenure_lease::{
-    Command, EndReason, EventKind, LeaseState, NoticeKind, Outcome, Release, ReleaseBy, ReleaseOutcome,
-};
+use tenure_lease::{EndReason, EventKind, LeaseState, NoticeKind, Outcome, ReleaseBy, ReleaseOutcome};
 
 use super::fixture::{
-    Fixture, acquire, delete, grants, key, notices, queued, release, release_request, released, waiting,
+    Fixture, acquire, delete, grants, notices, queued, release, release_by, release_request, released, waiting,
 };
 
 #[test]
@@ -27,7 +25,7 @@ fn release_frees_the_lease_and_can_be_repeated() {
 
 #[test]
 fn undelivered_grant_is_released_unless_its_holder_has_renewed_it() {
-    let give_back = |token| Command::Release(Box::new(Release { key: key("a"), by: ReleaseBy::Undelivered(token) }));
+    let give_back = |token| release_by("a", ReleaseBy::Undelivered(token));
     let mut fixture = Fixture::new();
     let lost = fixture.grant(0, "a", "x");
     assert_eq!(released(&fixture.one(1, give_back(lost))), ReleaseOutcome::Released);

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use tenure_lease::{
-    Applied, Attachment, Command, Delete, EndReason, Entry, Event, EventKind, HoldChange, Labels, Lease, LeaseState,
-    LeaseTable, LeaseTime, Limits, Outcome, Quota, QuotaKind, QuotaScope, Quotas, Refusal, ReleaseOutcome, RenewResult,
-    Replace, Sender,
+    Applied, Attachment, Command, Delete, EndReason, Entry, Event, EventKind, HoldChange, Labels, LeaseState,
+    LeaseTable, LeaseTime, LeaseView, Limits, Outcome, Quota, QuotaKind, QuotaScope, Quotas, Refusal, ReleaseOutcome,
+    RenewResult, Replace, Sender,
 };
 
 use super::{
@@ -62,7 +62,7 @@ impl Fixture {
 }
 
 #[track_caller]
-fn written(applied: &Applied) -> Arc<Lease> {
+fn written(applied: &Applied) -> LeaseView {
     let [Outcome::Put { lease }] = &applied.outcomes[..] else { panic!("not replaced: {applied:?}") };
     lease.clone()
 }
@@ -328,7 +328,7 @@ fn claim_of_a_waiter_is_a_renewal() {
 fn tokens_of_both_kinds_of_grants_are_alike() {
     let mut fixture = Fixture::new();
     let token = fixture.create_held(0, "x");
-    assert!(matches!(fixture.one(1, renew_for(token, 9000)), Outcome::Renewed(_)));
+    assert!(matches!(fixture.one(1, renew_for(token, 9000)), Outcome::Renewed { .. }));
     let lease = fixture.lease("a");
     assert!(lease.attachment_revision < lease.renew_revision, "the attachment is older than the renewal");
     assert_eq!(released(&fixture.one(2, release_request("a", "x", ""))), ReleaseOutcome::Barred);

@@ -1,31 +1,29 @@
 //! Due times: who is granted a run, what completes it, and what the lease remembers of it.
 
 use tenure_lease::{
-    Acquire, Applied, Command, EndReason, EventKind, NoticeKind, Options, Outcome, RaftLeaderId, Refusal, Sender,
+    Acquire, Applied, Command, Complete, EndReason, EventKind, NoticeKind, Outcome, RaftLeaderId, Refusal, Sender,
     Terms, UnixMillis,
 };
 
 use super::{
-    fixture::{Fixture, LEADER, delete, detach, entry, granted, keep, key, notices, queued, release, renew},
-    terms::{granted_to, options, request, revoke, writer},
+    fixture::{
+        Fixture, LEADER, asking_with, delete, detach, entry, granted, keep, key, notices, queued, release, renew,
+    },
+    terms::{granted_to, request, writer},
 };
 
-const ALREADY_DONE: Outcome = Outcome::Ended { token: 0, reason: EndReason::ALREADY_DONE };
+const ALREADY_DONE: Outcome = Outcome::Ended { token: 0, reason: EndReason::AlreadyDone };
 
 fn minute(number: u64) -> UnixMillis {
     UnixMillis(1_600_000_000_000 + number * 60_000)
 }
 
 pub(crate) fn due(number: u64) -> Terms {
-    let mut terms = Terms::default();
-    terms.due_time = Some(minute(number));
-    terms
+    Terms { due_time: Some(minute(number)), ..Terms::default() }
 }
 
-pub(crate) fn completes() -> Options {
-    let mut options = Options::default();
-    options.completes = true;
-    options
+pub(crate) fn completion(token: u64) -> Command {
+    Command::Complete(Box::new(Complete { key: key("a"), token, result: None, next: None }))
 }
 
 fn ended(token: u64, reason: EndReason) -> Outcome {
@@ -34,13 +32,13 @@ fn ended(token: u64, reason: EndReason) -> Outcome {
 
 impl Fixture {
     fn complete(&mut self, now: u64, token: u64) -> Applied {
-        self.send_as(Sender::default(), now, revoke("a", token), completes())
+        self.at(now, [completion(token)])
     }
 
     /// Acquires, completes and releases a run. Returns its token.
     fn run(&mut self, now: u64, number: u64) -> u64 {
         let token = self.holds(now, &format!("runner-{number}"), due(number)).token;
-        assert!(matches!(self.complete(now, token).outcomes[0], Outcome::Put { .. }));
+        assert!(matches!(self.complete(now, token).outcomes[0], Outcome::Completed { .. }));
         self.one(now, release("a", token));
         token
     }
@@ -67,16 +65,16 @@ fn complete_raises_done_until_in_one_event_and_the_hold_goes_on() {
     let mut fixture = Fixture::new();
     let before = fixture.holds(0, "x", due(1));
     let applied = fixture.complete(1, before.token);
-    let Outcome::Put { lease } = &applied.outcomes[0] else { panic!("not completed: {applied:?}") };
+    let Outcome::Completed { lease } = &applied.outcomes[0] else { panic!("not completed: {applied:?}") };
     assert_eq!(
         (lease.standing().done_until, lease.token, lease.deadline),
         (Some(minute(1)), before.token, before.deadline)
     );
-    assert!(matches!(&applied.events[..], [event] if event.kind == EventKind::Updated && event.lease == *lease));
-    assert!(lease.own_annotations().is_empty());
+    assert!(matches!(&applied.events[..], [event] if event.kind == EventKind::Updated && event.lease() == *lease));
+    assert!(lease.annotations.is_empty());
 
     let repeated = fixture.complete(2, before.token);
-    assert!(matches!(repeated.outcomes[0], Outcome::Put { .. }) && repeated.events.is_empty());
+    assert!(matches!(repeated.outcomes[0], Outcome::Completed { .. }) && repeated.events.is_empty());
     assert_eq!(fixture.table.counts().completions, 1);
     assert_eq!(granted(&fixture.ask(3, request("x"), due(1))), before.token, "its own request is no second run");
 }
@@ -103,7 +101,7 @@ fn complete_ends_the_waits_for_its_due_time_and_for_earlier_ones() {
     fixture.one(1, detach("a", 1, ids[4]));
     let mut told = notices(&fixture.complete(1, token));
     told.sort_by_key(|(_, waiter, _)| *waiter);
-    assert_eq!(told, [0, 2, 4].map(|at| (1, ids[at].0, NoticeKind::Ended(EndReason::ALREADY_DONE))));
+    assert_eq!(told, [0, 2, 4].map(|at| (1, ids[at].0, NoticeKind::Ended(EndReason::AlreadyDone))));
     assert_eq!(fixture.waiting_names(), ["later", "plain"]);
     assert_eq!(fixture.ask(2, request("gone"), due(5)), ALREADY_DONE);
     assert_eq!(granted_to(&fixture.at(2, [release("a", token)])), ["later a"]);
@@ -113,8 +111,8 @@ fn complete_ends_the_waits_for_its_due_time_and_for_earlier_ones() {
 fn many_standbys_take_more_than_one_entry_to_end_and_none_is_granted_meanwhile() {
     let mut fixture = Fixture::new();
     let token = fixture.holds(0, "x", due(1)).token;
-    let requests = (0..5000).map(|n| Command::Acquire(Box::new(request(&format!("s{n}")))));
-    fixture.table.apply_with(LEADER, entry(0, requests), vec![options(due(1)); 5000], false);
+    let requests = (0..5000).map(|n| asking_with(request(&format!("s{n}")), due(1)));
+    fixture.table.apply(LEADER, entry(0, requests), false);
     fixture.waits(0, "next", due(2));
     let mut entries = vec![fixture.complete(1, token)];
     assert!(entries[0].more_expiries && entries[0].notices.len() <= 2001);
@@ -129,7 +127,7 @@ fn complete_needs_a_hold_that_lasts_and_has_a_due_time() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.complete(0, 7).outcomes, [Outcome::Refused(Refusal::NotFound)]);
     let plain = fixture.holds(0, "plain", writer()).token;
-    assert!(matches!(fixture.complete(0, plain).outcomes[0], Outcome::Denied { .. }));
+    assert!(matches!(fixture.complete(0, plain).outcomes[0], Outcome::NotARun { .. }));
     fixture.one(0, release("a", plain));
 
     let released = fixture.holds(0, "x", due(1)).token;
@@ -151,8 +149,8 @@ fn complete_is_overtaken_neither_by_the_expiry_nor_by_the_release_of_its_entry()
         let mut fixture = Fixture::new();
         let token = fixture.holds(0, "x", due(1)).token;
         fixture.waits(0, "standby", due(1));
-        let commands = [keep(1), revoke("a", token)].into_iter().chain((now == 1).then(|| release("a", token)));
-        fixture.table.apply_with(LEADER, entry(now, commands), vec![Options::default(), completes()], false);
+        let commands = [keep(1), completion(token)].into_iter().chain((now == 1).then(|| release("a", token)));
+        fixture.table.apply(LEADER, entry(now, commands), false);
         assert_eq!((fixture.done_until(), fixture.holder("a"), fixture.queue("a")), (Some(minute(1)), None, vec![]));
     }
 }
@@ -160,11 +158,11 @@ fn complete_is_overtaken_neither_by_the_expiry_nor_by_the_release_of_its_entry()
 #[test]
 fn only_the_principal_of_a_hold_completes_it() {
     let sender = |name: &str| Sender { principal: Some(name.into()), quotas: None };
-    let (mut fixture, acquire) = (Fixture::new(), Command::Acquire(Box::new(request("x"))));
-    let token = granted(&fixture.send_as(sender("user:a"), 0, acquire, options(due(1))).outcomes[0]);
-    let refused = fixture.send_as(sender("user:b"), 1, revoke("a", token), completes());
+    let (mut fixture, acquire) = (Fixture::new(), asking_with(request("x"), due(1)));
+    let token = granted(&fixture.send_as(sender("user:a"), 0, acquire).outcomes[0]);
+    let refused = fixture.send_as(sender("user:b"), 1, completion(token));
     assert_eq!((refused.outcomes, fixture.done_until()), (vec![ended(token, EndReason::UnknownToken)], None));
-    fixture.send_as(sender("user:a"), 1, revoke("a", token), completes());
+    fixture.send_as(sender("user:a"), 1, completion(token));
     assert_eq!(fixture.done_until(), Some(minute(1)));
 }
 
@@ -173,7 +171,7 @@ fn preempted_hold_can_complete_until_its_deadline() {
     let mut fixture = Fixture::new();
     let token = fixture.holds(0, "x", due(1)).token;
     fixture.yields(0, token, Some(0), None);
-    assert!(matches!(fixture.complete(3000, token).outcomes[0], Outcome::Put { .. }));
+    assert!(matches!(fixture.complete(3000, token).outcomes[0], Outcome::Completed { .. }));
     assert_eq!(fixture.done_until(), Some(minute(1)));
 }
 
@@ -184,7 +182,7 @@ fn complete_can_be_repeated_while_its_hold_is_among_the_last_eight() {
     (2..=8).for_each(|number| _ = fixture.run(0, number));
     fixture.go_through_snapshot();
     let repeated = fixture.complete(1, first);
-    assert!(matches!(repeated.outcomes[0], Outcome::Put { .. }) && repeated.events.is_empty());
+    assert!(matches!(repeated.outcomes[0], Outcome::Completed { .. }) && repeated.events.is_empty());
     assert_eq!(fixture.done_until(), Some(minute(8)));
     fixture.run(1, 9);
     assert_eq!(fixture.complete(1, first).outcomes, [ended(first, EndReason::Released)]);
@@ -267,7 +265,7 @@ fn change_of_raft_leader_neither_repeats_nor_loses_a_run_unlike_in_dkron() {
     let token = fixture.holds(0, "cut-off", due(2)).token;
     fixture.waits(0, "standby", due(2));
     let next = RaftLeaderId { term: 2, node: 2 };
-    let deposed = fixture.table.apply_with(next, entry(1, [revoke("a", token)]), vec![completes()], false);
+    let deposed = fixture.table.apply(next, entry(1, [completion(token)]), false);
     assert_eq!(deposed.outcomes, [Outcome::Refused(Refusal::Inert)]);
     fixture.go_through_snapshot();
     assert_eq!(fixture.ask(1, request("late"), due(1)), ALREADY_DONE);

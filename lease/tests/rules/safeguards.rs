@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use tenure_lease::{
-    Acquire, Command, HoldChange, Labels, LeaseTime, Limits, Options, Outcome, Put, PutHold, QUARANTINE_HOLDER,
-    Refusal, Release, ReleaseBy, ReleaseOutcome, Sender, Terms,
+    Acquire, Command, HoldChange, Labels, LeaseTime, Limits, Outcome, Put, PutHold, QUARANTINE_HOLDER, Refusal,
+    ReleaseBy, ReleaseOutcome, Sender, Terms,
 };
 
 use super::{
     crew::{Crew, comeback, place, worker},
     fixture::{
-        Fixture, acquire, delete, detach, granted, key, put, queued, release, release_request, released, renew, waiting,
+        Fixture, acquire, asking, asking_with, delete, detach, granted, key, put, queued, release, release_by,
+        release_request, released, renew, waiting,
     },
     random_commands::bytes,
-    runs::{completes, due},
-    terms::{granted_to, options, ranked, request, revoke, writer},
+    runs::{completion, due},
+    terms::{granted_to, ranked, request, writer},
 };
 
 /// Returns what a scenario gives at version 7 and at version 8.
@@ -31,7 +32,7 @@ fn user(name: &str) -> Sender {
 }
 
 fn ask_as(fixture: &mut Fixture, name: &str, holder: &str, terms: Terms) -> Outcome {
-    fixture.send_as(user(name), 0, Command::Acquire(Box::new(request(holder))), options(terms)).outcomes.remove(0)
+    fixture.send_as(user(name), 0, asking_with(request(holder), terms)).outcomes.remove(0)
 }
 
 fn short_reclaim() -> Acquire {
@@ -46,7 +47,7 @@ fn snapshot_of_version_8_has_a_format_that_earlier_builds_refuse() {
 #[test]
 fn no_kind_of_reclaim_shortens_the_deadline() {
     let reclaims: [fn(&Fixture) -> Command; 3] = [
-        |_| Command::Acquire(Box::new(short_reclaim())),
+        |_| asking(short_reclaim()),
         |fixture| fixture.replacing(HoldChange::Grant { holder: "x".into(), duration_ms: 100 }),
         |_| {
             let hold = PutHold {
@@ -103,7 +104,7 @@ fn reclaim_that_was_never_renewed_is_released_only_by_its_token() {
             outcome
         })
     };
-    let undelivered = |token| Command::Release(Box::new(Release { key: key("a"), by: ReleaseBy::Undelivered(token) }));
+    let undelivered = |token| release_by("a", ReleaseBy::Undelivered(token));
     assert_eq!(outcomes(false, undelivered), [Released, NotHolder]);
     assert_eq!(outcomes(false, |_| release_request("a", "x", "late")), [Released, NotHolder]);
     assert_eq!(outcomes(true, |_| release_request("a", "x", "late")), [Released; 2]);
@@ -114,7 +115,7 @@ fn reclaim_that_was_never_renewed_is_released_only_by_its_token() {
 fn caller_with_the_name_of_the_quarantine_lets_no_worker_wait() {
     let is_refused = at_7_and_8(|mut fixture| {
         granted(&ask_as(&mut fixture, "alice", QUARANTINE_HOLDER, writer()));
-        ask_as(&mut fixture, "alice", "w", worker(4)) == Outcome::Refused(Refusal::shards_mismatch(0))
+        ask_as(&mut fixture, "alice", "w", worker(4)) == Outcome::ShardsMismatch { in_use: 0 }
     });
     assert_eq!(is_refused, [false, true]);
 }
@@ -182,7 +183,7 @@ fn events_of_renewals_share_their_annotations_and_show_every_change() {
     let check = |fixture: &mut Fixture, now| {
         let events = fixture.at(now, [renew(token), renew(token)]).events;
         assert!(Arc::ptr_eq(&events[0].lease.annotations, &events[1].lease.annotations));
-        assert_eq!(events[1].lease, fixture.lease("a"));
+        assert_eq!(events[1].lease(), fixture.lease("a"));
     };
     check(&mut fixture, 1);
     fixture.yields(2, token, Some(500), None);
@@ -237,12 +238,12 @@ fn only_its_user_is_told_that_a_token_has_completed_its_run() {
         let token = granted(&ask_as(&mut fixture, "alice", "x", due(1)));
         let complete = |fixture: &mut Fixture| {
             ["alice", "bob"].map(|name| {
-                let applied = fixture.send_as(user(name), 0, revoke("a", token), completes());
-                matches!(applied.outcomes[0], Outcome::Put { .. })
+                let applied = fixture.send_as(user(name), 0, completion(token));
+                matches!(applied.outcomes[0], Outcome::Completed { .. })
             })
         };
         let while_held = complete(&mut fixture);
-        fixture.send_as(user("alice"), 0, release("a", token), Options::default());
+        fixture.send_as(user("alice"), 0, release("a", token));
         assert_eq!(complete(&mut fixture), while_held);
         while_held
     });

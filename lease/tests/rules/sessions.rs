@@ -127,5 +127,5 @@ fn a_session_that_comes_back_is_granted_each_free_lease_once() {
     let tokens = [fixture.lease("a").token, fixture.lease("b").token];
     let applied = fixture.at(3700, tokens.map(renew));
     assert_eq!(applied.outcomes.len(), 2);
-    assert!(applied.outcomes.iter().all(|outcome| matches!(outcome, Outcome::Renewed(_))));
+    assert!(applied.outcomes.iter().all(|outcome| matches!(outcome, Outcome::Renewed { .. })));
 }

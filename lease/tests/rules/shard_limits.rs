@@ -1,12 +1,11 @@
 //! The limits around shards: the work of one entry, quotas, the room for leases and ended holds, and snapshots.
 
-use tenure_lease::{Command, Limits, Options, Outcome, Quota, QuotaKind, QuotaScope, Quotas, Refusal, Sender};
+use tenure_lease::{Command, Limits, Outcome, Quota, QuotaKind, QuotaScope, Quotas, Refusal, Sender};
 
 use super::{
     crew::{Crew, comeback, names, place, worker},
-    fixture::{Fixture, delete, detach, keep, put, queued},
+    fixture::{Fixture, asking_with, delete, detach, keep, put, queued},
     random_commands::{bytes, lease_summaries, restore},
-    terms::options,
 };
 
 #[test]
@@ -61,10 +60,10 @@ fn group_needs_room_for_all_its_shards_in_the_namespace() {
 fn grants_pause_while_the_namespace_is_full_and_a_timer_resumes_them() {
     let mut crew = Crew::on(Fixture::with(Limits { leases_per_namespace: 5, ..Limits::default() }), 4);
     crew.join("w0");
-    crew.send(Command::Put(Box::new(put("b"))), Options::default());
+    crew.send(Command::Put(Box::new(put("b"))));
     crew.run_for(5000);
     assert_eq!((crew.shards_of("w0"), crew.fixture.table.shards_without_holder()), (vec![0, 1, 2], 1));
-    crew.send(delete("b", false), Options::default());
+    crew.send(delete("b", false));
     crew.run_for(1100);
     crew.assert_balanced(1);
 }
@@ -106,7 +105,7 @@ fn group_has_no_more_workers_than_a_queue_has_waiters_but_a_restart_needs_no_roo
 fn join_with_quota(fixture: &mut Fixture, principal: &str, leases: u64, holder: &str) -> Outcome {
     let quotas = Quotas { principal: Quota { leases: Some(leases), ..Quota::default() }, ..Quotas::default() };
     let sender = Sender { principal: Some(principal.into()), quotas: Some(Box::new(quotas)) };
-    fixture.send_as(sender, 0, Command::Acquire(Box::new(place(holder))), options(worker(4))).outcomes.remove(0)
+    fixture.send_as(sender, 0, asking_with(place(holder), worker(4))).outcomes.remove(0)
 }
 
 #[test]
@@ -147,7 +146,7 @@ fn eventful_minute(mut look: impl FnMut(&mut Fixture)) -> Crew {
             300 => _ = crew.join("deaf"),
             600 => {
                 let id = crew.join("w0");
-                crew.send(detach("a", 1, id), Options::default());
+                crew.send(detach("a", 1, id));
                 crew.silent.insert("w0".into());
             }
             _ => drop(crew.step()),

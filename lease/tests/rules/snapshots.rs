@@ -4,8 +4,8 @@ use tenure_lease::{Acquire, Command, EndReason, LeaseTable, Outcome, Put, Releas
 
 use super::{
     fixture::{
-        Fixture, acquire, delete, detach, granted, keep, labels, put, queued, release, release_request, released,
-        renew, waiting,
+        Fixture, acquire, asking, delete, detach, granted, keep, labels, put, queued, release, release_request,
+        released, renew, waiting,
     },
     random_commands::{bytes, restore},
     terms::{ranked, reader, share, writer},
@@ -70,8 +70,7 @@ fn restored_table_has_the_same_future() {
     let mut fixture = varied_table();
     let mut twin = Fixture { table: restore(&bytes(&fixture.table)).expect("a written snapshot can be restored") };
     for now in (700..320_000).step_by(777) {
-        let commands =
-            || if now % 2 == 0 { vec![keep(1)] } else { vec![Command::Acquire(Box::new(acquire("held", "new", "1")))] };
+        let commands = || if now % 2 == 0 { vec![keep(1)] } else { vec![asking(acquire("held", "new", "1"))] };
         let (one, other) = (fixture.at(now, commands()), twin.at(now, commands()));
         assert_eq!((one.outcomes, one.events, one.notices), (other.outcomes, other.events, other.notices), "at {now}");
     }
@@ -97,7 +96,7 @@ fn frozen_table_does_not_see_later_changes() {
     let leases = fixture.table.leases();
     let list = fixture.table.list(&Scope::All, &Selector::default());
     for now in (1000..400_000).step_by(1000) {
-        fixture.at(now, [keep(1), Command::Acquire(Box::new(acquire("idle", "x", &now.to_string())))]);
+        fixture.at(now, [keep(1), asking(acquire("idle", "x", &now.to_string()))]);
     }
     let mut after = Vec::new();
     frozen.write_to(&mut after).expect("writing to a Vec cannot fail");

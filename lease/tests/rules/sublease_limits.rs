@@ -1,10 +1,10 @@
 //! The limits around subleases: the work of one entry, quotas, and the size of a namespace.
 
-use tenure_lease::{Command, Limits, Outcome, Quota, QuotaKind, QuotaScope, Quotas, Refusal, Sender, Terms};
+use tenure_lease::{Limits, Outcome, Quota, QuotaKind, QuotaScope, Quotas, Refusal, Sender, Terms};
 
 use super::{
-    fixture::{Fixture, LEADER, detach, entry, granted, queued, release},
-    terms::{granted_to, options, reader, request, share, writer},
+    fixture::{Fixture, asking_with, detach, entry, granted, queued, release, upgrade_and_apply},
+    terms::{granted_to, reader, request, share, writer},
 };
 
 const READERS: usize = 10_000;
@@ -13,8 +13,8 @@ const READERS: usize = 10_000;
 fn flooded() -> (Fixture, Vec<String>) {
     let mut fixture = Fixture::new();
     let token = fixture.holds(0, "w", writer()).token;
-    let requests = (0..READERS).map(|n| Command::Acquire(Box::new(request(&format!("r{n}")))));
-    fixture.table.apply_with(LEADER, entry(0, requests), vec![options(reader()); READERS], false);
+    let requests = (0..READERS).map(|n| asking_with(request(&format!("r{n}")), reader()));
+    upgrade_and_apply(&mut fixture.table, entry(0, requests), false);
     let applied = fixture.at(1, [release("a", token)]);
     assert!(applied.more_expiries);
     (fixture, granted_to(&applied))
@@ -83,7 +83,7 @@ fn detached_waiter_does_not_keep_a_reader_from_a_free_sublease_in_a_full_namespa
 fn ask_with_quota(fixture: &mut Fixture, principal: &str, leases: u64, holder: &str, terms: Terms) -> Outcome {
     let quotas = Quotas { principal: Quota { leases: Some(leases), ..Quota::default() }, ..Quotas::default() };
     let sender = Sender { principal: Some(principal.into()), quotas: Some(Box::new(quotas)) };
-    fixture.send_as(sender, 0, Command::Acquire(Box::new(request(holder))), options(terms)).outcomes.remove(0)
+    fixture.send_as(sender, 0, asking_with(request(holder), terms)).outcomes.remove(0)
 }
 
 #[test]

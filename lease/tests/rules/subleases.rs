@@ -7,10 +7,10 @@ use tenure_lease::{
 
 use super::{
     fixture::{
-        Fixture, acquire, close, delete, detach, granted, key, put, queued, release, release_request, released, renew,
-        waiting,
+        Fixture, acquire, asking, asking_with, close, delete, detach, granted, key, put, queued, release,
+        release_request, released, renew, waiting,
     },
-    terms::{granted_to, options, ranked, reader, request, revoke, share, writer},
+    terms::{granted_to, ranked, reader, request, revoke, share, writer},
 };
 
 #[test]
@@ -99,7 +99,7 @@ fn readers_behind_a_writer_are_granted_however_it_leaves() {
         let applied = match way {
             "gives up" => fixture.at(51, [release_request("a", "w", "w")]),
             "wait ends" => fixture.tick(101),
-            "asks without waiting" => fixture.at(51, [Command::Acquire(Box::new(acquire("a", "w", "w")))]),
+            "asks without waiting" => fixture.at(51, [asking(acquire("a", "w", "w"))]),
             "stream ends" => fixture.at(51, [detach("a", 2, id)]),
             "session closes" => fixture.at(51, [close(2)]),
             _ => fixture.tick(2001),
@@ -131,7 +131,8 @@ fn token_of_a_sublease_goes_with_its_own_name_and_that_of_its_lease() {
         duration_ms: None,
         key: Some(Box::new(key(name))),
     });
-    let Outcome::Renewed(results) = fixture.one(1, Command::Renew(tenure_lease::Renew { items: items.into() })) else {
+    let Outcome::Renewed { results, .. } = fixture.one(1, Command::Renew(tenure_lease::Renew { items: items.into() }))
+    else {
         panic!("a renewal has another outcome")
     };
     let reason = |result: &RenewResult| if let RenewResult::Lost(lost) = result { Some(lost.reason) } else { None };
@@ -155,7 +156,7 @@ fn placeholder_lasts_as_long_as_any_sublease_and_shows_a_whole_duration() {
     let lease = fixture.lease("a");
     assert_eq!((lease.holder.as_deref(), lease.deadline), (Some(SHARED_HOLDER), Some(LeaseTime(9000))));
     assert_eq!((lease.revision, lease.standing().subleases), (before.revision, 1));
-    assert!(lease.own_annotations().is_empty());
+    assert!(lease.annotations.is_empty());
     let kinds: Vec<_> = fixture.tick(6001).events.iter().map(|event| event.kind).collect();
     assert_eq!(kinds, [EventKind::Expired, EventKind::Released]);
     fixture.tick(6001 + 3_600_000);
@@ -169,7 +170,7 @@ fn nobody_can_renew_release_reclaim_revoke_replace_or_delete_a_placeholder() {
     let sender = |principal: Option<&str>| Sender { principal: principal.map(Into::into), quotas: None };
     for principal in [None, Some("user:owner"), Some("user:other")] {
         let mut fixture = Fixture::new();
-        fixture.send_as(sender(Some("user:owner")), 0, Command::Acquire(Box::new(request("r"))), options(reader()));
+        fixture.send_as(sender(Some("user:owner")), 0, asking_with(request("r"), reader()));
         let (token, before) = (fixture.lease("a").token, fixture.table.state_hash());
         let hold =
             PutHold { holder: SHARED_HOLDER.into(), duration_ms: 1, request_id: "1".into(), holder_data: [].into() };
@@ -183,15 +184,17 @@ fn nobody_can_renew_release_reclaim_revoke_replace_or_delete_a_placeholder() {
         ];
         let held = Outcome::Refused(Refusal::HeldByAnother { holder: SHARED_HOLDER.into(), token, left_ms: 3000 });
         assert_eq!(fixture.yields(0, token, Some(0), None).outcomes[0], held);
-        let mut send = |command| fixture.send_as(sender(principal), 0, command, options(writer())).outcomes.remove(0);
+        let mut send = |command| fixture.send_as(sender(principal), 0, command).outcomes.remove(0);
         for command in refused {
             assert_eq!(send(command.clone()), held, "{command:?}");
         }
-        assert!(matches!(send(renew(token)), Outcome::Renewed(results) if matches!(results[0], RenewResult::Lost(_))));
+        assert!(
+            matches!(send(renew(token)), Outcome::Renewed { results, .. } if matches!(results[0], RenewResult::Lost(_)))
+        );
         assert_eq!(released(&send(release("a", token))), ReleaseOutcome::NotHolder);
         assert!(matches!(send(delete("a", false)), Outcome::Refused(Refusal::InUse { until: Some(LeaseTime(3000)) })));
         let reclaim = Acquire { reclaim: true, ..acquire("a", SHARED_HOLDER, "1") };
-        assert!(matches!(send(Command::Acquire(Box::new(reclaim))), Outcome::Denied { .. }));
+        assert!(matches!(send(asking(reclaim)), Outcome::Denied { .. }));
         assert_eq!(fixture.table.state_hash(), before);
     }
 }

@@ -1,14 +1,14 @@
-//! Short ways to send commands with options to the table of a [`Fixture`].
+//! Short ways to send commands with terms to the table of a [`Fixture`].
 
 use std::sync::Arc;
 
 use tenure_lease::{
-    Acquire, Applied, Command, Entry, HoldChange, Lease, NoticeKind, Options, Outcome, Replace, Revoke, Sender, Share,
-    Terms, WaiterId,
+    Acquire, Applied, Command, Entry, HoldChange, LeaseView, NoticeKind, Outcome, Replace, Revoke, Sender, Share,
+    Terms, WaiterId, Yield,
 };
 
 use super::{
-    fixture::{Fixture, LEADER, entry, key, queued, release, ticks_before, waiting},
+    fixture::{Fixture, asking_with, entry, key, queued, release_to, ticks_before, upgrade_and_apply, waiting},
     random_commands::{bytes, restore},
 };
 
@@ -21,22 +21,12 @@ pub(crate) fn reader() -> Terms {
 }
 
 pub(crate) fn share(limit: u32, weight: u32) -> Terms {
-    let mut terms = Terms::default();
-    terms.share = Some(Share { limit, weight });
-    terms
+    Terms { share: Some(Share { limit, weight }), ..Terms::default() }
 }
 
 /// Returns the terms of a candidate for the whole lease.
 pub(crate) fn ranked(priority: i64, preempt_after_ms: Option<u32>, drain_ms: Option<u32>) -> Terms {
-    let mut terms = Terms::default();
-    (terms.priority, terms.preempt_after_ms, terms.drain_ms) = (priority, preempt_after_ms, drain_ms);
-    terms
-}
-
-pub(crate) fn options(terms: Terms) -> Options {
-    let mut options = Options::default();
-    options.terms = terms;
-    options
+    Terms { priority, preempt_after_ms, drain_ms, ..Terms::default() }
 }
 
 /// Returns the request of a holder for the lease `a`. It waits for a minute through session 1, and its id is its name.
@@ -51,31 +41,33 @@ pub(crate) fn revoke(name: &str, token: u64) -> Command {
 /// Returns the holders that the notices of an entry grant, each with the name that it holds.
 pub(crate) fn granted_to(applied: &Applied) -> Vec<String> {
     let grant = |kind: &NoticeKind| match kind {
-        NoticeKind::Granted(lease) => Some(format!("{} {}", lease.holder.as_ref()?, lease.name)),
+        NoticeKind::Granted(lease) | NoticeKind::Offered(lease) => {
+            Some(format!("{} {}", lease.holder.as_ref()?, lease.name))
+        }
         _ => None,
     };
     applied.notices.iter().filter_map(|notice| grant(&notice.kind)).collect()
 }
 
 impl Fixture {
-    /// Applies an entry with one command and its options, like [`Self::at`].
-    pub(crate) fn send_as(&mut self, sender: Sender, now: u64, command: Command, options: Options) -> Applied {
+    /// Applies an entry with one command of this sender, like [`Self::at`].
+    pub(crate) fn send_as(&mut self, sender: Sender, now: u64, command: Command) -> Applied {
         for tick in ticks_before(self.table.clock(), now) {
             self.tick(tick);
         }
         let entry = Entry { senders: vec![sender], ..entry(now, [command]) };
-        let applied = self.table.apply_with(LEADER, entry, vec![options], true);
+        let applied = upgrade_and_apply(&mut self.table, entry, true);
         self.table.check_invariants();
         applied
     }
 
     pub(crate) fn ask(&mut self, now: u64, acquire: Acquire, terms: Terms) -> Outcome {
-        self.send_as(Sender::default(), now, Command::Acquire(Box::new(acquire)), options(terms)).outcomes.remove(0)
+        self.one(now, asking_with(acquire, terms))
     }
 
     /// Sends the [`request`] of a holder, which must be granted at once.
     #[track_caller]
-    pub(crate) fn holds(&mut self, now: u64, holder: &str, terms: Terms) -> Arc<Lease> {
+    pub(crate) fn holds(&mut self, now: u64, holder: &str, terms: Terms) -> LeaseView {
         match self.ask(now, request(holder), terms) {
             Outcome::Granted { lease, .. } => lease,
             other => panic!("not granted: {other:?}"),
@@ -90,15 +82,12 @@ impl Fixture {
 
     /// Asks a hold of the lease `a` to yield.
     pub(crate) fn yields(&mut self, now: u64, token: u64, drain_ms: Option<u32>, successor: Option<&str>) -> Applied {
-        let mut options = options(ranked(0, None, drain_ms));
-        (options.yields, options.successor) = (true, successor.map(Arc::from));
-        self.send_as(Sender::default(), now, revoke("a", token), options)
+        let successor = successor.map(Arc::from);
+        self.at(now, [Command::Yield(Box::new(Yield { key: key("a"), token, drain_ms, successor }))])
     }
 
     pub(crate) fn release_to(&mut self, now: u64, token: u64, successor: &str) -> Applied {
-        let mut options = Options::default();
-        options.successor = Some(successor.into());
-        self.send_as(Sender::default(), now, release("a", token), options)
+        self.at(now, [release_to("a", token, successor)])
     }
 
     /// Returns a replace of the lease `a` as it is now, which changes only its hold.

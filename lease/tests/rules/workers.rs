@@ -1,14 +1,14 @@
 //! The places of workers: joins, offers, claims, restarts, and the requests that a group refuses.
 
 use tenure_lease::{
-    Acquire, Applied, Command, EndReason, NoticeKind, Options, Outcome, QUARANTINE_HOLDER, Refusal, RenewResult,
-    SHARED_HOLDER, SessionId, UnixMillis, WaiterId,
+    Acquire, Applied, EndReason, NoticeKind, Outcome, QUARANTINE_HOLDER, Refusal, RenewResult, SHARED_HOLDER,
+    SessionId, UnixMillis, WaiterId,
 };
 
 use super::{
     crew::{Crew, DURATION_MS, comeback, names, place, worker},
-    fixture::{Fixture, close, delete, detach, key, notices, queued, release, renew},
-    terms::{granted_to, options, reader, request, revoke, writer},
+    fixture::{Fixture, asking_with, close, delete, detach, key, notices, queued, release, renew},
+    terms::{granted_to, reader, request, revoke, writer},
 };
 
 fn offered(crew: &Crew, id: WaiterId) -> Vec<u32> {
@@ -21,7 +21,7 @@ fn ended_places(applied: &Applied) -> Vec<(u64, EndReason)> {
 }
 
 fn mismatch(count: u32) -> Outcome {
-    Outcome::Refused(Refusal::shards_mismatch(count))
+    Outcome::ShardsMismatch { in_use: count }
 }
 
 #[test]
@@ -51,9 +51,9 @@ fn group_ends_with_its_last_place_or_its_last_shard() {
     crew.leave("w0");
     crew.run_for(2 * DURATION_MS);
     assert_eq!((crew.tokens(), crew.fixture.lease("a").waiters), (tokens.clone(), 0), "a leave ends no hold");
-    crew.send(release("a", tokens[0]), Options::default());
+    crew.send(release("a", tokens[0]));
     assert_eq!((crew.fixture.lease("a").standing().shards, crew.fixture.table.shards_without_holder()), (2, 1));
-    crew.send(release("a", tokens[1]), Options::default());
+    crew.send(release("a", tokens[1]));
     assert_eq!((crew.fixture.holder("a"), crew.fixture.table.shards_without_holder()), (None, 0));
     assert_eq!(crew.ask(place("w0")), Outcome::Ended { token: 0, reason: EndReason::Released });
     let now = crew.now();
@@ -108,7 +108,7 @@ fn worker_is_offered_its_shards_until_it_claims_them_and_at_most_256_at_a_time()
     assert_eq!((crew.held.len(), offered(&crew, late)), (256, vec![]), "grants wait for the slowest worker");
     crew.come_back("w0", 1);
     assert_eq!(offered(&crew, id).len(), 256, "a new stream hears of them again");
-    crew.send(renew(crew.held[&0].token), Options::default());
+    crew.send(renew(crew.held[&0].token));
     assert_eq!(offered(&crew, id), (1..256).collect::<Vec<_>>());
     assert_eq!(offered(&crew, late), (256..512).collect::<Vec<_>>());
 }
@@ -122,7 +122,7 @@ fn large_group_is_granted_no_faster_than_it_claims() {
     }
     crew.run_for(3000);
     assert_eq!(crew.held.len(), 4096);
-    crew.send(renew(crew.held[&0].token), Options::default());
+    crew.send(renew(crew.held[&0].token));
     assert_eq!(crew.held.len(), 4097);
 }
 
@@ -133,7 +133,7 @@ fn worker_that_leaves_a_shard_unclaimed_loses_its_place_and_may_join_again() {
     crew.silent.insert("w0".into());
     crew.run_for(2100);
     let (claimed, unclaimed) = (crew.held[&0].token, crew.held[&1].token);
-    crew.send(renew(claimed), Options::default());
+    crew.send(renew(claimed));
     let ended: Vec<_> = (0..100).flat_map(|_| ended_places(&crew.step())).collect();
     assert_eq!((ended, crew.tokens()), (vec![(id.0, EndReason::Unclaimed)], vec![claimed]));
     let lost = crew.fixture.renew(crew.now(), unclaimed);
@@ -148,7 +148,7 @@ fn detached_worker_gets_nothing_and_its_return_is_no_join() {
     let mut crew = Crew::running(4, 1);
     crew.stuck.insert("w0".into());
     let id = crew.join("new");
-    crew.send(detach("a", 1, id), Options::default());
+    crew.send(detach("a", 1, id));
     crew.run_for(5000);
     assert_eq!(crew.yielding(), []);
     assert_eq!(crew.join("new"), id);
@@ -159,8 +159,8 @@ fn detached_worker_gets_nothing_and_its_return_is_no_join() {
 fn second_place_of_a_holder_ends_the_first_and_takes_no_shard_without_reclaim() {
     let mut crew = Crew::running(4, 2);
     let (first, tokens) = (crew.join("w0"), crew.tokens());
-    let second = Command::Acquire(Box::new(Acquire { reclaim: false, ..comeback("w0") }));
-    let applied = crew.send(second, options(worker(4)));
+    let second = asking_with(Acquire { reclaim: false, ..comeback("w0") }, worker(4));
+    let applied = crew.send(second);
     assert_eq!(ended_places(&applied), [(first.0, EndReason::Reclaimed)]);
     crew.run_for(5000);
     assert_eq!((crew.tokens(), offered(&crew, queued(&applied.outcomes[0]).1)), (tokens, vec![]));
@@ -215,7 +215,7 @@ fn reclaim_of_many_shards_keeps_to_the_256_unclaimed_ones() {
 fn closed_session_moves_no_shard() {
     let mut crew = Crew::running(7, 3);
     let tokens = crew.tokens();
-    crew.send(close(1), Options::default());
+    crew.send(close(1));
     crew.sessions = vec![2];
     for name in ["w2", "w0", "w1"] {
         crew.run_for(3000);

@@ -1,5 +1,7 @@
 //! Priorities, yields, successors and preemption.
 
+use std::assert_matches;
+
 use tenure_lease::{
     Acquire, EndReason, EventKind, HoldChange, LeaseTime, Outcome, Refusal, ReleaseOutcome, RenewResult,
 };
@@ -35,18 +37,18 @@ fn hold_is_renewed_in_full_until_its_yield_and_then_lasts_until_its_deadline() {
     let token = fixture.holds(0, "x", writer()).token;
     let applied = fixture.yields(100, token, Some(400), None);
     let [event] = &applied.events[..] else { panic!("{:?}", applied.events) };
-    assert_eq!((event.kind, event.lease.standing().yield_in_ms), (EventKind::Updated, Some(400)));
+    assert_eq!((event.kind, event.standing().yield_in_ms), (EventKind::Updated, Some(400)));
     assert_eq!(event.lease.deadline, Some(LeaseTime(3000)));
     assert_eq!(fixture.renew(500, token), RenewResult::Renewed { duration_ms: 3000 });
     let revision = fixture.table.revision();
-    assert_eq!(lost(fixture.renew(501, token)), Some(EndReason::PREEMPTED));
+    assert_eq!(lost(fixture.renew(501, token)), Some(EndReason::Preempted));
     assert_eq!(fixture.table.revision(), revision, "a refused renewal changes nothing");
     fixture.waits(3000, "next", writer());
     assert!(fixture.tick(3500).events.is_empty());
     let applied = fixture.tick(3501);
-    assert_eq!((granted_to(&applied), applied.events[0].reason()), (vec!["next a".into()], Some(EndReason::PREEMPTED)));
+    assert_eq!((granted_to(&applied), applied.events[0].reason()), (vec!["next a".into()], Some(EndReason::Preempted)));
     assert_eq!(fixture.lease("a").standing().yield_at, None, "the yield ends with its hold");
-    assert_eq!(lost(fixture.renew(3502, token)), Some(EndReason::PREEMPTED));
+    assert_eq!(lost(fixture.renew(3502, token)), Some(EndReason::Preempted));
     assert_eq!(released(&fixture.one(3502, release_request("a", "x", "x"))), ReleaseOutcome::AlreadyReleased);
 }
 
@@ -67,7 +69,8 @@ fn yield_can_be_brought_forward_but_never_postponed() {
         [(0, 1000, 1000, 1), (100, 1000, 1000, 0), (200, 300, 500, 1), (900, 0, 500, 0)]
     {
         let applied = fixture.yields(now, token, Some(drain_ms), None);
-        assert_eq!((released(&applied.outcomes[0]), applied.events.len()), (ReleaseOutcome::Released, events));
+        assert_matches!(applied.outcomes[0], Outcome::Yielding { .. });
+        assert_eq!(applied.events.len(), events);
         assert_eq!(fixture.table.yield_at(token), Some(LeaseTime(time)));
     }
 }
@@ -111,7 +114,7 @@ fn one_sublease_yields_alone_and_may_have_a_successor() {
     fixture.waits(0, "first", share(2, 1));
     fixture.waits(0, "chosen", share(2, 1));
     fixture.yields(0, tokens[1], Some(0), Some("chosen"));
-    assert_eq!(tokens.map(|token| lost(fixture.renew(1, token))), [None, Some(EndReason::PREEMPTED)]);
+    assert_eq!(tokens.map(|token| lost(fixture.renew(1, token))), [None, Some(EndReason::Preempted)]);
     assert_eq!(granted_to(&fixture.at(2, [release("a", tokens[1])])), ["chosen a:1"]);
 }
 
@@ -152,7 +155,7 @@ fn successor_that_does_not_wait_refuses_a_yield_but_no_release() {
         fixture.one(0, detach("a", 1, detached));
         fixture.table.use_version(7);
         let before = fixture.table.state_hash();
-        assert!(matches!(fixture.yields(0, token, None, Some(successor)).outcomes[0], Outcome::Denied { .. }));
+        assert!(matches!(fixture.yields(0, token, None, Some(successor)).outcomes[0], Outcome::NoSuchWaiter { .. }));
         assert_eq!(fixture.table.state_hash(), before);
         assert_eq!(granted_to(&fixture.release_to(1, token, successor)), ["next a"]);
     }
@@ -177,7 +180,7 @@ fn holder_is_asked_to_yield_when_a_higher_waiter_has_waited_long_enough_also_fro
     fixture.go_through_snapshot();
     assert_eq!(fixture.table.next_timer(), Some(LeaseTime(599)));
     assert!(fixture.tick(599).events.is_empty());
-    assert_eq!(fixture.tick(600).events[0].lease.standing().yield_at, Some(LeaseTime(900)));
+    assert_eq!(fixture.tick(600).events[0].standing().yield_at, Some(LeaseTime(900)));
     fixture.one(601, release_request("a", "y", "y"));
     assert_eq!(fixture.table.yield_at(token), Some(LeaseTime(900)), "a yield is never withdrawn");
     assert_eq!((fixture.table.counts().yields, fixture.table.counts().preemptions), (1, 1));

@@ -5,10 +5,7 @@ use std::{sync::Arc, time::Duration};
 use http::{Extensions, HeaderMap, StatusCode};
 use parking_lot::Mutex;
 use tenure_console::{ClusterReport, Ending, LeaseReport, Replica, Right, Settings, Viewer};
-use tenure_lease::{
-    Event, Hold, HoldFacts, LeaseKey, LeaseTime, Leases, Terms, UnixMillis,
-    engine::{EventView, HoldNote, LeaseView},
-};
+use tenure_lease::{EventView, Hold, HoldFacts, HoldNote, LeaseKey, LeaseTime, Leases, UnixMillis};
 use tenure_proto::v1::{self, cluster_service_server::ClusterService as _};
 use tonic::{Request, Status, metadata::MetadataMap};
 
@@ -106,21 +103,13 @@ impl Replica for ConsoleReplica {
     }
 
     fn lease(&self, key: &LeaseKey, waiters: usize) -> Option<LeaseReport> {
-        self.lease_with_terms(key, waiters).map(|(report, _)| report)
-    }
-
-    fn lease_with_terms(&self, key: &LeaseKey, waiters: usize) -> Option<(LeaseReport, Vec<(Terms, bool)>)> {
         let table = self.service.parts.applied_state.table.read();
         let (queue, holds) = (table.first_waiters(key, waiters), table.recent_holds(key));
-        let report = LeaseReport { lease: table.get(key)?, queue, holds, clock: table.clock() };
-        Some((report, table.waiter_terms(key, waiters)))
+        let facts = holds.iter().map(|hold| table.hold_facts(key, hold.token)).collect();
+        Some(LeaseReport { lease: table.get(key)?, queue, holds, facts, clock: table.clock() })
     }
 
-    async fn history(&self, key: &LeaseKey, limit: usize) -> Vec<Hold> {
-        self.history_with_notes(key, limit).await.0
-    }
-
-    async fn history_with_notes(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>, Vec<HoldNote>) {
+    async fn history(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>, Vec<HoldNote>) {
         let holds = history::known_holds(&self.service, key, limit).await.map(|known| known.holds);
         holds.into_iter().flatten().map(|known| (known.hold, known.facts, known.note)).collect()
     }
@@ -130,29 +119,9 @@ impl Replica for ConsoleReplica {
         known.map(|known| history::explain_all(&self.service, key, known)).unwrap_or_default()
     }
 
-    fn hold_facts(&self, key: &LeaseKey, holds: &[Hold]) -> Vec<HoldFacts> {
-        let table = self.service.parts.applied_state.table.read();
-        holds.iter().map(|hold| table.hold_facts(key, hold.token)).collect()
-    }
-
-    fn changes(&self) -> Vec<Arc<Event>> {
+    fn changes(&self) -> Vec<EventView> {
         let table = self.service.parts.applied_state.table.read();
         table.events_after(table.watch_floor()).unwrap_or_default()
-    }
-
-    fn view(&self, key: &LeaseKey) -> Option<LeaseView> {
-        self.service.parts.applied_state.table.read().view_of(key)
-    }
-
-    fn change_views(&self) -> Vec<EventView> {
-        let table = self.service.parts.applied_state.table.read();
-        table.event_views_after(table.watch_floor()).unwrap_or_default()
-    }
-
-    fn workers_left_out(&self, key: &LeaseKey, limit: usize) -> Vec<Arc<str>> {
-        let table = self.service.parts.applied_state.table.read();
-        let workers = table.first_waiters(key, limit).into_iter().zip(table.are_left_out(key, limit));
-        workers.filter_map(|(worker, is_left_out)| is_left_out.then_some(worker.holder)).collect()
     }
 
     async fn cluster(&self) -> ClusterReport {

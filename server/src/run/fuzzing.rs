@@ -3,10 +3,7 @@
 //! replica calls.
 #![allow(missing_docs, clippy::missing_errors_doc, reason = "for one crate, which has them all in one place")]
 
-use tenure_lease::{
-    LeaseTime, RaftLeaderId, UnixMillis,
-    engine::{Entry, Outcome},
-};
+use tenure_lease::{Entry, LeaseTime, Outcome, RaftLeaderId, UnixMillis};
 use tenure_proto::peer::v1 as peer;
 
 pub use crate::{

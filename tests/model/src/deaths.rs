@@ -6,8 +6,8 @@
 
 use stateright::{Model, Property};
 use tenure_lease::{
-    Command, Detach, Entry, LeaseTable, LeaseTime, Options, ReleaseOutcome, Renew, RenewItem, RenewResult, WaiterId,
-    engine::{self, AbandonedRequest, NoticeKind, Outcome},
+    AbandonedRequest, Command, Detach, EndReason, Entry, LeaseTable, LeaseTime, NoticeKind, Outcome, ReleaseOutcome,
+    Renew, RenewItem, RenewResult, Terms, WaiterId,
 };
 
 use crate::{
@@ -120,10 +120,10 @@ impl DeathsState {
     }
 
     /// Applies a command at the present time, follows the grants and ends that it causes, and returns its outcome.
-    fn execute(&mut self, table: &mut LeaseTable, command: engine::Command, sender: Option<usize>) -> Outcome {
-        let empty = Entry { proposer: raft_leader(1), stamp: LeaseTime(self.now), ..Entry::default() };
-        let entry = engine::Entry { commands: vec![command], ..engine::Entry::from_released(empty, Vec::new()) };
-        let mut applied = table.execute(raft_leader(1), entry, false);
+    fn execute(&mut self, table: &mut LeaseTable, command: Command, sender: Option<usize>) -> Outcome {
+        let entry =
+            Entry { proposer: raft_leader(1), stamp: LeaseTime(self.now), commands: vec![command], ..Entry::default() };
+        let mut applied = table.apply(raft_leader(1), entry, false);
         table.check_invariants();
         let outcome = applied.outcomes.remove(0);
         match (&outcome, sender) {
@@ -144,28 +144,24 @@ impl DeathsState {
     }
 
     fn step(&mut self, model: &Deaths, table: &mut LeaseTable, action: DeathsAction) {
-        let plain = |command| engine::Command::from_released(command, Options::default());
         match action {
             DeathsAction::Tick => {
                 self.now += STEP_MS;
-                self.execute(table, plain(Command::KeepSession { session: SESSION, close: false }), None);
+                self.execute(table, Command::KeepSession { session: SESSION, close: false }, None);
             }
             DeathsAction::Arrive(at) => {
-                let mut options = Options::default();
-                options.terms.shards = model.are_workers.into();
-                let acquire = Command::Acquire(Box::new(request(key(), HOLDERS[at], &at.to_string(), DURATION_MS)));
-                let outcome = self.execute(table, engine::Command::from_released(acquire, options), Some(at));
+                let terms = Terms { shards: model.are_workers.into(), ..Terms::default() };
+                let acquire = request(key(), HOLDERS[at], &at.to_string(), DURATION_MS);
+                let outcome = self.execute(table, Command::Acquire(Box::new((acquire, terms))), Some(at));
                 self.processes[at].has_arrived = true;
-                self.note(
-                    Finding::BarredArrival,
-                    outcome == Outcome::Ended { token: 0, reason: engine::EndReason::Barred },
-                );
+                self.note(Finding::BarredArrival, outcome == Outcome::Ended { token: 0, reason: EndReason::Barred });
             }
             DeathsAction::Claim(at) => {
                 let token = self.processes[at].token.expect("only a grant is claimed");
                 let renew = Renew { items: vec![RenewItem { token, duration_ms: None, key: None }] };
-                let outcome = self.execute(table, plain(Command::Renew(renew)), None).released();
-                if matches!(outcome, tenure_lease::Outcome::Renewed(it) if matches!(it[0], RenewResult::Renewed { .. }))
+                let outcome = self.execute(table, Command::Renew(renew), None);
+                if let Outcome::Renewed { results, .. } = outcome
+                    && let RenewResult::Renewed { .. } = results[0]
                 {
                     self.processes[at].belief = Some((token, self.now + u64::from(DURATION_MS)));
                 }
@@ -174,7 +170,7 @@ impl DeathsState {
                 self.processes[at].life = Life::Disconnected;
                 if let Some(waiter) = self.processes[at].waiter {
                     let detach = Detach { key: key(), session: SESSION, waiter };
-                    self.execute(table, plain(Command::Detach(Box::new(detach))), None);
+                    self.execute(table, Command::Detach(Box::new(detach)), None);
                 }
             }
             DeathsAction::Die(at) => {
@@ -189,7 +185,7 @@ impl DeathsState {
         let Process { token, waiter, .. } = self.processes[at];
         let had_place = table.queue(&key()).iter().any(|(id, _)| Some(*id) == waiter);
         let request = AbandonedRequest { key: key(), holder: HOLDERS[at].into(), request_id: at.to_string().into() };
-        let outcome = self.execute(table, engine::Command::Abandon([request].into()), None);
+        let outcome = self.execute(table, Command::Abandon([request].into()), None);
         let is_released = matches!(outcome, Outcome::Abandoned(it) if it[0] == ReleaseOutcome::Released);
         self.processes[at].was_abandoned = true;
         let has_ended = token.is_some_and(|token| table.key_of_token(token).is_none());

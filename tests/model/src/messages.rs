@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use tenure_lease::{
-    Acquire, Command, HoldChange, Notice, NoticeKind, Outcome, Release, ReleaseBy, Renew, RenewItem, RenewResult,
-    Replace, SessionId,
+    Acquire, Command, HoldChange, Notice, NoticeKind, Outcome, ReleaseBy, Renew, RenewItem, RenewResult, Replace,
+    SessionId, Terms,
 };
 
 use crate::{
     holder::{DURATION, Holder},
     replicated::key,
+    stored::release,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -82,25 +83,26 @@ impl RequestMessage {
         let holder: Arc<str> = if self.from == 0 { "a" } else { "b" }.into();
         let duration_ms = u32::try_from(DURATION).expect("the duration is small");
         match self.request {
-            Request::Acquire { request } => Command::Acquire(Box::new(Acquire {
-                key: key(),
-                holder,
-                duration_ms,
-                request_id: request.to_string().into(),
-                wait_ms: 1_000,
-                reclaim: false,
-                holder_data: Arc::default(),
-                session: SessionId(self.from as u64 + 1),
-                retention_ms: 1_000_000,
-                labels: Arc::default(),
-                annotations: Arc::default(),
-            })),
+            Request::Acquire { request } => {
+                let acquire = Acquire {
+                    key: key(),
+                    holder,
+                    duration_ms,
+                    request_id: request.to_string().into(),
+                    wait_ms: 1_000,
+                    reclaim: false,
+                    holder_data: Arc::default(),
+                    session: SessionId(self.from as u64 + 1),
+                    retention_ms: 1_000_000,
+                    labels: Arc::default(),
+                    annotations: Arc::default(),
+                };
+                Command::Acquire(Box::new((acquire, Terms::default())))
+            }
             Request::Renew { token } => {
                 Command::Renew(Renew { items: vec![RenewItem { token, duration_ms: None, key: None }] })
             }
-            Request::Release { token } => {
-                Command::Release(Box::new(Release { key: key(), by: ReleaseBy::Token(token) }))
-            }
+            Request::Release { token } => release(key(), ReleaseBy::Token(token)),
             Request::Replace { read, wish } => Command::Replace(Box::new(Replace {
                 key: key(),
                 if_renew_revision: read,
@@ -122,7 +124,7 @@ impl RequestMessage {
             (Outcome::Granted { lease, must_renew }, _) => {
                 Response::Granted { token: lease.token, must_renew: *must_renew }
             }
-            (Outcome::Renewed(results), Request::Renew { token }) => match results[..] {
+            (Outcome::Renewed { results, .. }, Request::Renew { token }) => match results[..] {
                 [RenewResult::Renewed { .. }] => Response::Renewed { token },
                 _ => Response::Lost { token },
             },

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use stateright::{Model, Property};
 use tenure_lease::{
-    Acquire, Applied, Command, Detach, EndReason, EventKind, LeaseTable, NoticeKind, Options, Outcome, Release,
-    ReleaseBy, Revoke, UnixMillis, WaiterId,
+    Acquire, Applied, Command, Complete, Detach, EndReason, EventKind, LeaseTable, NoticeKind, Outcome, ReleaseBy,
+    Terms, UnixMillis, WaiterId,
 };
 
 use crate::{
     replicated::key,
-    stored::{SESSION, StoredTable, apply, apply_after, request},
+    stored::{SESSION, StoredTable, apply, apply_after, release, request},
     unseen::Unseen,
 };
 
@@ -103,7 +103,7 @@ impl RunsState {
     }
 
     fn step(&mut self, table: &mut LeaseTable, action: RunsAction) -> Applied {
-        let plain = |table: &mut LeaseTable, command| apply(table, Some(command), Options::default());
+        let plain = |table: &mut LeaseTable, command| apply(table, Some(command));
         let token = self.holder.as_ref().map_or(0, |holder| *holder.id);
         match action {
             RunsAction::Acquire(due) => self.acquire(table, due, None),
@@ -125,10 +125,8 @@ impl RunsState {
                 self.note(Finding::LateRepeat, is_completed);
                 applied
             }
-            RunsAction::Release => {
-                plain(table, Command::Release(Box::new(Release { key: key(), by: ReleaseBy::Token(token) })))
-            }
-            RunsAction::Expire => apply_after(table, u64::from(DURATION_MS) + 1, Vec::new(), Options::default()),
+            RunsAction::Release => plain(table, release(key(), ReleaseBy::Token(token))),
+            RunsAction::Expire => apply_after(table, u64::from(DURATION_MS) + 1, Vec::new()),
             RunsAction::Detach(at) => {
                 self.standbys[at].is_attached = false;
                 let waiter = WaiterId(*self.standbys[at].id);
@@ -149,7 +147,7 @@ impl RunsState {
         let mut runner = Runner { due, is_attached: true, has_completed: false, id: Unseen(0), request };
         let applied = send(table, &runner);
         match applied.outcomes[0] {
-            Outcome::Ended { reason: EndReason::ALREADY_DONE, .. } => {
+            Outcome::Ended { reason: EndReason::AlreadyDone, .. } => {
                 self.note(Finding::WrongWait, due > self.done_until)
             }
             ref outcome => {
@@ -190,17 +188,15 @@ fn second(due: u8) -> UnixMillis {
 }
 
 fn send(table: &mut LeaseTable, runner: &Runner) -> Applied {
-    let mut options = Options::default();
-    options.terms.due_time = Some(second(runner.due));
-    apply(table, Some(Command::Acquire(Box::new(Acquire::clone(&runner.request)))), options)
+    let terms = Terms { due_time: Some(second(runner.due)), ..Terms::default() };
+    apply(table, Some(Command::Acquire(Box::new((Acquire::clone(&runner.request), terms)))))
 }
 
 /// Sends a Complete, and tells whether it has succeeded.
 fn complete(table: &mut LeaseTable, token: u64) -> (Applied, bool) {
-    let mut options = Options::default();
-    options.completes = true;
-    let applied = apply(table, Some(Command::Revoke(Box::new(Revoke { key: key(), token }))), options);
-    let is_completed = matches!(applied.outcomes[0], Outcome::Put { .. });
+    let complete = Complete { key: key(), token, result: None, next: None };
+    let applied = apply(table, Some(Command::Complete(Box::new(complete))));
+    let is_completed = matches!(applied.outcomes[0], Outcome::Completed { .. });
     (applied, is_completed)
 }
 

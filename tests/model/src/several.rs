@@ -5,10 +5,10 @@
 //! takes any time on its way, so it can arrive after its own release. No time passes, so no expiry hides a fault.
 
 use stateright::{Model, Property};
-use tenure_lease::{Command, LeaseKey, LeaseTable, Options, Release, ReleaseBy, Scope, Selector, Share};
+use tenure_lease::{Command, LeaseKey, LeaseTable, ReleaseBy, Scope, Selector, Share, Terms};
 
 use crate::{
-    stored::{StoredTable, apply, request},
+    stored::{StoredTable, apply, release, request},
     unseen::Unseen,
 };
 
@@ -136,15 +136,15 @@ impl Several {
         state.calls[attempt.caller].1 = Phase::Releases(left.saturating_sub(1));
         if let Some((lease, _)) = left.checked_sub(1).and_then(|last| self.wanted(attempt.caller, last)) {
             let by = ReleaseBy::Request { holder: attempt.name().into(), request_id: attempt.name().into() };
-            state.apply(Command::Release(Box::new(Release { key: key(lease), by })), Options::default());
+            state.apply(release(key(lease), by));
         }
     }
 }
 
 impl SeveralState {
-    fn apply(&mut self, command: Command, options: Options) {
+    fn apply(&mut self, command: Command) {
         let mut table = self.table.table();
-        apply(&mut table, Some(command), options);
+        apply(&mut table, Some(command));
         self.leases = std::array::from_fn(|lease| users(&table, lease));
         self.table = Unseen(StoredTable::of(&table));
     }
@@ -214,10 +214,9 @@ impl Model for Several {
         match action {
             SeveralAction::Arrive(at) => {
                 let (attempt, (lease, is_shared)) = state.on_the_way.remove(at);
-                let mut options = Options::default();
-                options.terms.share = is_shared.then_some(Share { limit: 2, weight: 1 });
+                let terms = Terms { share: is_shared.then_some(Share { limit: 2, weight: 1 }), ..Terms::default() };
                 let acquire = request(key(lease), &attempt.name(), &attempt.name(), 1);
-                state.apply(Command::Acquire(Box::new(acquire)), options);
+                state.apply(Command::Acquire(Box::new((acquire, terms))));
             }
             SeveralAction::Hear(caller) => {
                 let (attempt, has) = call(&state, caller);

@@ -393,7 +393,7 @@ impl ModelState {
         }
         for outcome in &applied.outcomes {
             match outcome {
-                Outcome::Renewed(results) => {
+                Outcome::Renewed { results, .. } => {
                     self.coverage.renewed_late |= was_late && matches!(results[..], [RenewResult::Renewed { .. }])
                 }
                 Outcome::Granted { must_renew, .. } => self.coverage.repeated |= *must_renew,

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use tenure_lease::{
-    Acquire, Applied, Command, Entry, LeaseKey, LeaseTable, LeaseTime, Options, ReleaseBy, SessionId,
-    engine::{self},
-};
+use tenure_lease::{Acquire, Applied, Command, Entry, LeaseKey, LeaseTable, LeaseTime, Release, ReleaseBy, SessionId};
 
 use crate::replicated::{ReplicatedTable, raft_leader};
 
@@ -33,25 +30,28 @@ impl StoredTable {
 }
 
 /// Applies one command at the present time. Without a command, the lease clock advances by a step.
-pub(crate) fn apply(table: &mut LeaseTable, command: Option<Command>, options: Options) -> Applied {
-    apply_after(table, command.is_none().into(), command.into_iter().collect(), options)
+pub(crate) fn apply(table: &mut LeaseTable, command: Option<Command>) -> Applied {
+    apply_after(table, command.is_none().into(), command.into_iter().collect())
 }
 
-/// Applies an entry so many milliseconds from now. The options are those of its first command.
-pub(crate) fn apply_after(table: &mut LeaseTable, ms: u64, commands: Vec<Command>, options: Options) -> Applied {
+/// Applies an entry so many milliseconds from now.
+pub(crate) fn apply_after(table: &mut LeaseTable, ms: u64, commands: Vec<Command>) -> Applied {
     let stamp = LeaseTime(table.clock().0 + ms);
-    let entry = Entry { proposer: raft_leader(1), stamp, commands, ..Entry::default() };
-    let mut entry = engine::Entry::from_released(entry, vec![options]);
+    let mut entry = Entry { proposer: raft_leader(1), stamp, commands, ..Entry::default() };
     // A shard that is released without a success waits, which `work` explores.
     for command in &mut entry.commands {
-        if let engine::Command::Release { release, result, .. } = command
+        if let Command::Release { release, result, .. } = command
             && let ReleaseBy::Token(token) = release.by
             && table.key_of_token(token).is_some_and(|key| key.name.contains(':'))
         {
             *result = Some(Arc::default());
         }
     }
-    table.execute(raft_leader(1), entry, false).released()
+    table.apply(raft_leader(1), entry, false)
+}
+
+pub(crate) fn release(key: LeaseKey, by: ReleaseBy) -> Command {
+    Command::Release { release: Box::new(Release { key, by }), successor: None, result: None }
 }
 
 /// Returns a request that waits for longer than any path lasts.

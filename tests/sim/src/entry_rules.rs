@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use tenure_checker::joined_history::parent;
 use tenure_lease::{
-    Applied, EndReason, Event, LeaseKey, LeaseTable, LeaseTime, NoticeKind, Outcome, RenewResult, Scope, Selector,
-    WaiterId, engine::PROCESS_DIED,
+    Applied, EndReason, Event, LeaseKey, LeaseTable, LeaseTime, NoticeKind, Outcome, PROCESS_DIED, RenewResult, Scope,
+    Selector, WaiterId,
 };
 
 /// The longest distance between the time stamp of an entry and the lease clock before it. See the server's lease clock.
@@ -56,13 +56,19 @@ impl Before {
         wrong: &mut Vec<(&'static str, String)>,
     ) {
         let may_come_back = |outcome: &Outcome| {
-            matches!(outcome, Outcome::Done | Outcome::Queued { .. } | Outcome::Granted { must_renew: true, .. })
+            matches!(
+                outcome,
+                Outcome::Done
+                    | Outcome::Abandoned(_)
+                    | Outcome::Queued { .. }
+                    | Outcome::Granted { must_renew: true, .. }
+            )
         };
         if applied.outcomes.iter().any(may_come_back) {
             return;
         }
         for notice in &applied.notices {
-            let NoticeKind::Granted(lease) = &notice.kind else { continue };
+            let (NoticeKind::Granted(lease) | NoticeKind::Offered(lease)) = &notice.kind else { continue };
             let key = LeaseKey::trusted(lease.namespace.clone(), parent(&lease.name));
             let Some(before) = self.queues.get(&key) else { continue };
             if before.contains(&(notice.waiter, false)) {
@@ -108,7 +114,7 @@ fn renewals_come_first(table: &LeaseTable, applied: &Applied, wrong: &mut Vec<(&
     for result in applied
         .outcomes
         .iter()
-        .filter_map(|outcome| if let Outcome::Renewed(results) = outcome { Some(results) } else { None })
+        .filter_map(|outcome| if let Outcome::Renewed { results, .. } = outcome { Some(results) } else { None })
         .flatten()
     {
         if let RenewResult::Lost(lost) = result

@@ -41,8 +41,9 @@ fn end_reason(reason: core::EndReason) -> EndReason {
         core::EndReason::Reclaimed => EndReason::Reclaimed,
         core::EndReason::Revoked => EndReason::Revoked,
         core::EndReason::Unclaimed => EndReason::Unclaimed,
-        // No hold is barred, so the table uses that reason for a preemption.
-        core::EndReason::PREEMPTED => EndReason::Preempted,
+        core::EndReason::Preempted => EndReason::Preempted,
+        core::EndReason::Barred => EndReason::Barred,
+        core::EndReason::AlreadyDone => EndReason::AlreadyDone,
         core::EndReason::Detached => EndReason::Detached,
         core::EndReason::UnknownToken => EndReason::UnknownToken,
         core::EndReason::WrongLease => EndReason::WrongLease,

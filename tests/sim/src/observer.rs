@@ -13,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use tenure_checker::history::{Committed, GroupSeen, HistoryEvent};
 use tenure_lease::{
-    Applied, EndReason, Event, EventKind, Frozen, LeaseTable, NoticeKind, RaftLeaderId, Scope, Selector,
+    Applied, EndReason, EventKind, EventView, Frozen, LeaseTable, NoticeKind, RaftLeaderId, Scope, Selector,
 };
 use tenure_model::work;
 use tenure_proto::peer::v1::{BackupHead, LogId};
@@ -196,7 +196,7 @@ impl CommittedLog {
 
     /// Records what an entry has made of the job with a record, and of the group with broken workers.
     fn work(&self, state: &State, table: &LeaseTable) {
-        let events = table.event_views_after(state.revision.max(table.watch_floor())).unwrap_or_default();
+        let events = table.events_after(state.revision.max(table.watch_floor())).unwrap_or_default();
         events.iter().filter_map(work::job_seen).for_each(|seen| self.run.record(HistoryEvent::Job(seen)));
         // The SDK leaves a group when it gives up, so only the model judges one without workers.
         if let Some(mut seen) = work::group_seen(table, &events) {
@@ -207,7 +207,7 @@ impl CommittedLog {
         }
     }
 
-    fn event(&self, state: &mut State, event: &Event, leader: RaftLeaderId, within: bool, table: &LeaseTable) {
+    fn event(&self, state: &mut State, event: &EventView, leader: RaftLeaderId, within: bool, table: &LeaseTable) {
         let lease = &event.lease;
         let name = format!("{}/{}", lease.namespace, lease.name);
         if let Some(ended) = &event.ended {
@@ -216,11 +216,11 @@ impl CommittedLog {
                 Some(EndReason::Expired) if granted_by.is_some_and(|by| by != leader) => {
                     self.run.covered("expiry by a new raft leader")
                 }
-                Some(EndReason::PREEMPTED) => self.run.covered("hold ran out after its yield"),
-                Some(EndReason::Reclaimed) if lease.standing().yield_at.is_some() => {
+                Some(EndReason::Preempted) => self.run.covered("hold ran out after its yield"),
+                Some(EndReason::Reclaimed) if event.standing().yield_at.is_some() => {
                     self.run.covered("reclaim during a yield")
                 }
-                Some(EndReason::Reclaimed) if lease.standing().shards > 0 => self.run.covered("shard reclaimed"),
+                Some(EndReason::Reclaimed) if event.standing().shards > 0 => self.run.covered("shard reclaimed"),
                 Some(EndReason::Unclaimed) => self.run.covered("grant unclaimed"),
                 _ => {}
             }
@@ -242,7 +242,7 @@ impl CommittedLog {
                 );
             }
         }
-        if event.kind == EventKind::Updated && lease.standing().shards > 0 {
+        if event.kind == EventKind::Updated && event.standing().shards > 0 {
             self.run.covered("shard asked to yield");
         }
         if event.kind == EventKind::Renewed && within && leader.term > 1 {
@@ -256,8 +256,8 @@ impl CommittedLog {
             deadline_ms: if held { lease.deadline.map(|deadline| deadline.0) } else { None },
             unclaimed: lease.unclaimed,
             term: Some(leader.term),
-            yield_at_ms: lease.standing().yield_at.filter(|_| held).map(|at| at.0),
-            done_until_ms: lease.standing().done_until.filter(|_| held).map(|at| at.0),
+            yield_at_ms: event.standing().yield_at.filter(|_| held).map(|at| at.0),
+            done_until_ms: event.standing().done_until.filter(|_| held).map(|at| at.0),
             by_renewing_replace: front_end::asked_for_renewal(event),
             edit: if edited {
                 lease.labels.get(EDIT).map(ToString::to_string).unwrap_or_default()

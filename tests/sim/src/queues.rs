@@ -55,13 +55,13 @@ fn new_place(outcome: &Outcome, after: u64) -> Option<String> {
 }
 
 fn places(table: &LeaseTable, key: &LeaseKey) -> Vec<Place> {
-    let waiters = table.first_waiters(key, usize::MAX).into_iter().zip(table.waiter_terms(key, usize::MAX));
-    let places = table.queue(key).into_iter().zip(waiters).map(|((id, attached), (place, (_, successor)))| Place {
+    let waiters = table.first_waiters(key, usize::MAX);
+    let places = table.queue(key).into_iter().zip(waiters).map(|((id, attached), place)| Place {
         waiter: id.0,
         holder: place.holder.to_string(),
         since_ms: place.waited_ms.map(|waited| table.clock().0 - waited),
         attached,
-        successor,
+        successor: place.is_successor,
     });
     places.collect()
 }

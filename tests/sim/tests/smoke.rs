@@ -9,7 +9,7 @@ use std::{fs, process::Command, sync::Arc};
 
 use tenure_lease::{
     Acquire, EndReason, Entry, LeaseKey, LeaseTable, LeaseTime, Limits, Lost, Outcome, RaftLeaderId, RenewResult,
-    SessionId, UnixMillis,
+    SessionId, Terms, UnixMillis,
 };
 
 fn sim() -> Command {
@@ -88,13 +88,13 @@ fn only_a_renewal_that_is_lost_by_the_expiry_of_its_own_entry_breaks_the_order()
         annotations: Arc::default(),
     };
     apply(0, vec![tenure_lease::Command::Bootstrap { counter_start: 1, limits: Limits::default() }]);
-    apply(0, vec![tenure_lease::Command::Acquire(Box::new(acquire))]);
+    apply(0, vec![tenure_lease::Command::Acquire(Box::new((acquire, Terms::default())))]);
     let expiry = apply(600, Vec::new());
     let token = expiry.events[0].ended.as_ref().expect("the hold has expired").token;
     let broken_rules = |reason| {
         let mut applied = expiry.clone();
         let lost = RenewResult::Lost(Box::new(Lost { reason, holder: None, token }));
-        applied.outcomes.push(Outcome::Renewed(vec![lost]));
+        applied.outcomes.push(Outcome::Renewed { results: vec![lost], yields: None });
         let broken = entry_rules::Before::of(&table).next(&table, &applied, false);
         broken.into_iter().map(|(rule, _)| rule).collect::<Vec<_>>()
     };

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use tenure_lease::{
-    Acquire, Attachment, Delete, Detach, EventKind, HoldChange, Labels, LeaseKey, LeaseTable, Put, PutHold,
-    QUARANTINE_HOLDER, Quota, Quotas, Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender, SessionId,
-    SetData, Share, Terms, UnixMillis, WaiterId,
-    engine::{Applied, Command, Complete, Entry, HoldResult, Outcome, Yield},
+use crate::{
+    jobs,
+    lease::{
+        AbandonedRequest, Acquire, Applied, Attachment, Command, Complete, Delete, Detach, Entry, EventKind,
+        HoldChange, HoldResult, Labels, LeaseKey, LeaseTable, Outcome, Put, PutHold, QUARANTINE_HOLDER, Quota, Quotas,
+        Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender, SessionId, SetData, Share, Terms, UnixMillis,
+        WaiterId, Yield,
+    },
+    random::Random,
 };
-
-use crate::{jobs, random::Random};
 
 pub(crate) const PRINCIPALS: [&str; 2] = ["user:a", "user:b"];
 /// More leases or shards than one entry may expire or grant.
@@ -347,9 +349,8 @@ impl Clients {
                 let release = Box::new(Release { key, by: ReleaseBy::Request { holder, request_id } });
                 Command::Release { release, successor: None, result: None }
             }
-            #[cfg(not(feature = "release-0-1-5"))]
             Action::Abandon => {
-                let mut requests = vec![tenure_lease::engine::AbandonedRequest { key, holder, request_id }];
+                let mut requests = vec![AbandonedRequest { key, holder, request_id }];
                 if self.random.percent(40)
                     && let Some((other, _)) = self.random.recent(&self.requests)
                     && let Command::Abandon(more) = self.follow_up(action, other)
@@ -409,7 +410,7 @@ impl Clients {
 
     /// Returns an optional `if_revision` and an `if_renew_revision`, which are mostly those of the lease.
     fn revisions(&mut self, table: &LeaseTable, key: &LeaseKey) -> (Option<u64>, u64) {
-        let lease = table.view_of(key).filter(|_| self.random.percent(90));
+        let lease = table.get(key).filter(|_| self.random.percent(90));
         let (revision, renew_revision) = lease.map_or((1, 0), |lease| (lease.revision, lease.renew_revision));
         (self.random.percent(25).then_some(revision), renew_revision)
     }

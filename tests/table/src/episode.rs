@@ -1,12 +1,8 @@
 //! One run of a table from its bootstrap: the passing of time, upgrades, snapshots and restores.
 
-use tenure_lease::{
-    LeaseTable, LeaseTime, Limits, MAX_AHEAD_MS, RaftLeaderId, Sender, UnixMillis,
-    engine::{Command, Entry},
-};
-
 use crate::{
     commands::{Clients, Workload},
+    lease::{Command, Entry, LeaseTable, LeaseTime, Limits, MAX_AHEAD_MS, RaftLeaderId, Sender, UnixMillis},
     random::Random,
     transcript::Transcript,
 };
@@ -140,9 +136,9 @@ impl Episode {
         let entry = Entry { proposer: self.leader, stamp, wall: self.wall(stamp), commands, senders };
         transcript.input(&entry);
         let want_renewals = self.random().percent(10);
-        let applied = self.table.execute(committed_by, entry.clone(), want_renewals);
+        let applied = self.table.apply(committed_by, entry.clone(), want_renewals);
         self.clients.learn(&entry, &applied);
-        transcript.applied(applied, self.version);
+        transcript.applied(&applied);
         transcript.summary(&self.table);
     }
 

@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
-use tenure_lease::{
-    LeaseKey, LeaseTable, UnixMillis,
-    engine::{Attend, Job, JobAction, LeftOut, LeftOutReason, NextRun, RunId},
+use crate::{
+    lease::{Attend, Job, JobAction, LeaseKey, LeaseTable, LeftOut, LeftOutReason, NextRun, RunId, UnixMillis},
+    random::Random,
 };
-
-use crate::random::Random;
 
 const INTERVAL_MS: u64 = 5000;
 
 fn job(table: &LeaseTable, key: &LeaseKey) -> Arc<Job> {
-    table.view_of(key).and_then(|lease| lease.work().job.clone()).unwrap_or_default()
+    table.get(key).and_then(|lease| lease.work().job.clone()).unwrap_or_default()
 }
 
 /// Returns a scheduled time shortly before or after the wall clock, and now and then one that is far ahead.

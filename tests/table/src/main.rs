@@ -1,7 +1,7 @@
 //! Applies seeded commands to a lease table, and prints everything that the table returns.
 //!
-//! `compare.py` compiles this program against the tables of several commits, and compares the output. So the program
-//! may use only what all of those tables offer.
+//! `compare.py` compiles this program against the present table and that of a release, and compares the output. So the
+//! program may use only what both offer.
 //!
 //!     tenure-transcript digests VERSION SEED COMMANDS [BUG]    prints a digest for each episode
 //!     tenure-transcript print VERSION SEED EPISODE [BUG]       prints the whole transcript of one episode
@@ -10,7 +10,8 @@ mod commands;
 mod episode;
 mod jobs;
 mod random;
-mod reasons;
+#[cfg(feature = "release-0-1-6")]
+mod release_0_1_6;
 mod transcript;
 
 use std::{
@@ -19,6 +20,10 @@ use std::{
 };
 
 use episode::Episode;
+#[cfg(feature = "release-0-1-6")]
+use release_0_1_6 as lease;
+#[cfg(not(feature = "release-0-1-6"))]
+use tenure_lease as lease;
 use transcript::Transcript;
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -1,14 +1,13 @@
-//! Describes what a table returns, in a form that does not depend on the names of its hidden types.
+//! Describes what a table returns, in a form that does not depend on the private fields of its types.
 
 use std::{fmt, hash::Hasher as _};
 
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
-use tenure_lease::{
-    LeaseKey, LeaseTable, Scope,
-    engine::{Applied, LeaseView, NoticeKind, Outcome},
-};
 
-use crate::{commands::PRINCIPALS, reasons};
+use crate::{
+    commands::PRINCIPALS,
+    lease::{Applied, EventView, LeaseKey, LeaseTable, LeaseView, NoticeKind, Outcome, Scope},
+};
 
 pub(crate) struct Transcript {
     hasher: SipHasher13,
@@ -39,6 +38,10 @@ impl Transcript {
     pub(crate) fn add(&mut self, label: &str, value: &dyn fmt::Debug) {
         self.line.clear();
         fmt::write(&mut self.line, format_args!("{label}: {value:?}")).expect("a string takes any text");
+        // The holds of 0.1.6 have the name `Barred` for a preemption.
+        if cfg!(feature = "release-0-1-6") {
+            self.line = self.line.replace("end_reason: Some(Barred)", "end_reason: Some(Preempted)");
+        }
         self.hasher.write(self.line.as_bytes());
         if self.is_printed {
             println!("{}", self.line);
@@ -49,62 +52,38 @@ impl Transcript {
         self.add("snapshot", &(bytes.len(), SipHasher13::new().hash(bytes).as_u128()));
     }
 
-    #[cfg_attr(feature = "release-0-1-5", expect(unused_variables))]
-    pub(crate) fn applied(&mut self, applied: Applied, version: u32) {
-        for outcome in &applied.outcomes {
-            self.hidden_part_of(outcome);
-            self.add("reasons", &reasons::of_outcome(outcome));
-        }
-        for event in &applied.events {
-            self.add("work in event", &event.lease().work_bytes());
-        }
+    pub(crate) fn applied(&mut self, applied: &Applied) {
+        applied.outcomes.iter().for_each(|outcome| self.outcome(outcome));
+        applied.events.iter().for_each(|event| self.add("event", &of_event(event)));
         for notice in &applied.notices {
-            self.add("is offer", &matches!(notice.kind, NoticeKind::Offered(_)));
-            self.add("reason", &reasons::of_notice(&notice.kind));
+            self.add("notice", &(notice.session, notice.waiter));
+            match &notice.kind {
+                NoticeKind::Granted(lease) => self.add("granted", &of_lease(lease)),
+                NoticeKind::Offered(lease) => self.add("offered", &of_lease(lease)),
+                NoticeKind::Denied(lease) => self.add("denied", &of_lease(lease)),
+                kind @ (NoticeKind::Ended(_) | NoticeKind::Moved) => self.add("kind", kind),
+            }
         }
-        #[cfg(not(feature = "release-0-1-5"))]
-        if version >= 11 {
-            self.add("closed", &applied.closed);
-            self.add("preemptions", &applied.preemptions);
-        }
-        let released = applied.released();
-        for outcome in &released.outcomes {
-            self.add("outcome", outcome);
-        }
-        for event in &released.events {
-            self.add("event", event);
-        }
-        for notice in &released.notices {
-            self.add("notice", notice);
-        }
-        self.add("timers", &(released.more_expiries, released.first_expired));
+        self.add("closed", &applied.closed);
+        self.add("preemptions", &applied.preemptions);
+        self.add("timers", &(applied.more_expiries, applied.first_expired));
     }
 
-    /// Adds what the conversion of an outcome to its released form drops.
-    fn hidden_part_of(&mut self, outcome: &Outcome) {
+    fn outcome(&mut self, outcome: &Outcome) {
         match outcome {
-            Outcome::Renewed { yields, .. } => self.add("yields", yields),
-            Outcome::Granted { lease, .. } => self.work("granted", lease),
-            Outcome::Queued { lease, .. } => self.work("queued", lease),
-            Outcome::Denied { lease } => self.work("denied", lease),
-            Outcome::Released { lease: Some(lease), .. } => self.work("released", lease),
-            Outcome::Yielding { lease } => self.work("yielding", lease),
-            Outcome::NoSuchWaiter { lease } => self.work("no such waiter", lease),
-            Outcome::Completed { lease } => self.work("completed", lease),
-            Outcome::NotARun { lease } => self.work("not a run", lease),
-            Outcome::Put { lease } => self.work("put", lease),
-            Outcome::Deleted { lease } => self.work("deleted", lease),
-            Outcome::Job { lease, changed: true } => self.work("job changed", lease),
-            Outcome::Job { lease, changed: false } => self.work("job unchanged", lease),
-            Outcome::ShardsMismatch { in_use } => self.add("shards in use", in_use),
-            #[cfg(not(feature = "release-0-1-5"))]
-            Outcome::Abandoned(outcomes) => self.add("abandoned", outcomes),
-            _ => {}
+            Outcome::Granted { lease, must_renew } => self.add("granted", &(must_renew, of_lease(lease))),
+            Outcome::Queued { position, waiter, lease } => self.add("queued", &(position, waiter, of_lease(lease))),
+            Outcome::Denied { lease } => self.add("denied", &of_lease(lease)),
+            Outcome::Released { outcome, lease } => self.add("released", &(outcome, lease.as_ref().map(of_lease))),
+            Outcome::Yielding { lease } => self.add("yielding", &of_lease(lease)),
+            Outcome::NoSuchWaiter { lease } => self.add("no such waiter", &of_lease(lease)),
+            Outcome::Completed { lease } => self.add("completed", &of_lease(lease)),
+            Outcome::NotARun { lease } => self.add("not a run", &of_lease(lease)),
+            Outcome::Put { lease } => self.add("put", &of_lease(lease)),
+            Outcome::Deleted { lease } => self.add("deleted", &of_lease(lease)),
+            Outcome::Job { lease, changed } => self.add("job", &(changed, of_lease(lease))),
+            without_lease => self.add("outcome", without_lease),
         }
-    }
-
-    fn work(&mut self, label: &str, lease: &LeaseView) {
-        self.add(label, &lease.work_bytes());
     }
 
     /// Adds the cheap reads of the whole table.
@@ -121,9 +100,10 @@ impl Transcript {
         watched.sort_unstable();
         self.add("jobs and groups", &watched);
 
-        self.add("events", &table.events_after(table.revision().saturating_sub(2)));
-        self.add("lease", &table.get(key));
-        self.add("waiters", &(table.first_waiters(key, 5), table.waiter_terms(key, 5), table.are_left_out(key, 5)));
+        let events = table.events_after(table.revision().saturating_sub(2));
+        self.add("events", &events.as_ref().map(|events| events.iter().map(of_event).collect::<Vec<_>>()));
+        self.add("lease", &table.get(key).as_ref().map(of_lease));
+        self.add("waiters", &table.first_waiters(key, 5));
         self.add("missed claims", &table.missed_claims(key).collect::<Vec<_>>());
         for (id, is_attached) in table.queue(key).into_iter().take(5) {
             let offered: Vec<_> = table.offered(key, id).iter().map(|shard| shard.token).collect();
@@ -139,4 +119,12 @@ impl Transcript {
         }
         self.add("usage", &PRINCIPALS.map(|principal| table.usage_of(principal)));
     }
+}
+
+fn of_lease(lease: &LeaseView) -> impl fmt::Debug {
+    (&lease.plain, lease.standing(), lease.work_bytes())
+}
+
+fn of_event(event: &EventView) -> impl fmt::Debug {
+    (&event.plain, event.standing(), event.lease().work_bytes())
 }

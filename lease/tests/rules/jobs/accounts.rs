@@ -1,7 +1,7 @@
 //! The outcomes of due times, and the commands of operators, in cluster version 9. The property test of the command line's
 //! plan covers its runners; these are the other callers.
 
-use tenure_lease::engine::{
+use tenure_lease::{
     Account, LeftOut,
     LeftOutOutcome::{self, GivenUp, Missed, Skipped},
     LeftOutReason::{self, NoRunner, Operator, Pause, Restore, Unfinished, Unknown},
@@ -163,7 +163,7 @@ fn last_runner_of_a_schedule_stays_in_the_list_and_leaves_with_an_event() {
 fn paused_job_is_deleted_only_without_runners() {
     let mut cron = Cron::of_version(9);
     cron.act(1, JobAction::Pause);
-    let deletion = || Command::from_released(delete("a", false), Default::default());
+    let deletion = || delete("a", false);
     assert_eq!(cron.send(1, deletion()), Outcome::Refused(Refusal::InUse { until: None }));
     cron.act(2, JobAction::Leave("r".into()));
     assert!(matches!(cron.send(2, deletion()), Outcome::Deleted { .. }));
@@ -195,8 +195,8 @@ fn schedule_change_under_a_slow_clock_reopens_no_missed_run_from_version_10() {
         cron.attend(105, &[], Some(200));
         assert_eq!(cron.records(), [(wall(100), Missed, Unknown)]);
         let commands = vec![update(JobAction::Attend(cron.attendance(&["second"], None)))];
-        let slow = Entry { commands, wall: wall(5), ..Entry::from_released(entry(105_000, []), Vec::new()) };
-        cron.0.table.execute(LEADER, slow, false);
+        let slow = Entry { wall: wall(5), ..entry(105_000, commands) };
+        cron.0.table.apply(LEADER, slow, false);
         assert_eq!(cron.job().settled_until < wall(100), is_reopened, "version {version}");
     }
 }

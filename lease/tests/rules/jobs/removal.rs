@@ -7,7 +7,7 @@ use crate::fixture::delete;
 
 impl Cron {
     fn delete(&mut self, second: u64, name: &str, force: bool) -> bool {
-        let deletion = Command::from_released(delete(name, force), Default::default());
+        let deletion = delete(name, force);
         matches!(self.send(second, deletion), Outcome::Deleted { .. })
     }
 
@@ -41,7 +41,7 @@ fn deletion_is_rejected_while_no_more_pauses_can_be_remembered() {
     let retire = |number: u32| {
         let name = format!("job-{number}");
         let register = Command::UpdateJob(Box::new((key(&name), JobAction::Attend(attend.clone()))));
-        [register, Command::from_released(delete(&name, false), Default::default())]
+        [register, delete(&name, false)]
     };
     cron.0.execute(0, (0..1_024).flat_map(retire).collect());
     assert_eq!(cron.0.table.totals().leases, 0);
@@ -64,7 +64,7 @@ fn unfinished_runs_keep_the_retention() {
         cron.0.table.use_version(10);
         cron.restart_from_snapshot();
         cron.0.execute(11_001 + retention_ms, Vec::new());
-        assert_eq!(cron.0.table.view_of(&key("a")).is_none(), is_removed);
+        assert_eq!(cron.0.table.get(&key("a")).is_none(), is_removed);
     }
 }
 

@@ -24,10 +24,10 @@ impl NaiveTable {
             return outcome;
         }
         if self.leases.get(name).is_some_and(|lease| lease.has_done(terms)) {
-            return OutcomeSummary::Ended { token: 0, reason: EndReason::ALREADY_DONE };
+            return OutcomeSummary::Ended { token: 0, reason: EndReason::AlreadyDone };
         }
         if let Some(in_use) = self.shards_in_use(name).filter(|in_use| *in_use != terms.shards) {
-            return OutcomeSummary::Refused(Refusal::shards_mismatch(in_use));
+            return OutcomeSummary::ShardsMismatch { in_use };
         }
         if self.may_be_forgotten(name, &request.number) {
             return OutcomeSummary::Ended { token: 0, reason: EndReason::UnknownToken };

@@ -1,8 +1,7 @@
 //! All commands of the naive table except acquire, replace, yield and complete.
 
 use tenure_lease::{
-    Command, Delete, Detach, EndReason, LeaseTime, Options, Put, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke,
-    SetData,
+    Command, Delete, Detach, EndReason, LeaseTime, Put, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke, SetData,
 };
 
 use super::{
@@ -10,7 +9,7 @@ use super::{
 };
 
 impl NaiveTable {
-    pub(super) fn run(&mut self, command: &Command, options: &Options) -> OutcomeSummary {
+    pub(super) fn run(&mut self, command: &Command) -> OutcomeSummary {
         match command {
             Command::Renew(renew) => {
                 let items = renew.items.iter();
@@ -18,7 +17,7 @@ impl NaiveTable {
                     items.map(|item| self.renew(item.token, item.duration_ms, item.key.as_ref().map(|key| &*key.name)));
                 OutcomeSummary::Renewed(results.collect())
             }
-            Command::Release(release) => self.release(release, options.successor.as_deref()),
+            Command::Release { release, successor, .. } => self.release(release, successor.as_deref()),
             Command::KeepSession { session, close: false } => {
                 self.keep_session(session.0);
                 OutcomeSummary::Done
@@ -27,7 +26,7 @@ impl NaiveTable {
                 self.close_session(session.0);
                 OutcomeSummary::Done
             }
-            Command::Acquire(acquire) => self.acquire(acquire, options.terms),
+            Command::Acquire(request) => self.acquire(&request.0, request.1),
             Command::Detach(detach) => {
                 self.detach(detach);
                 OutcomeSummary::Done
@@ -35,8 +34,8 @@ impl NaiveTable {
             Command::Put(put) => self.put(put),
             Command::Replace(replace) => self.replace(replace),
             Command::Delete(delete) => self.delete(delete),
-            Command::Revoke(hold) if options.completes => self.complete(hold),
-            Command::Revoke(hold) if options.yields => self.ask_to_yield(hold, options),
+            Command::Complete(hold) => self.complete(hold),
+            Command::Yield(hold) => self.ask_to_yield(hold),
             Command::Revoke(revoke) => self.revoke(revoke),
             Command::SetData(set) => self.set_data(set),
             Command::SetLimits { leases_per_namespace, waiters_per_lease } => {
@@ -49,6 +48,9 @@ impl NaiveTable {
                 OutcomeSummary::Done
             }
             Command::Bootstrap { .. } => OutcomeSummary::Done,
+            Command::Abandon(_) | Command::AcquireRun(_) | Command::UpdateJob(_) | Command::Report => {
+                panic!("the naive table does not know {command:?}")
+            }
         }
     }
 
@@ -81,7 +83,7 @@ impl NaiveTable {
         if named.is_some_and(|named| named != name && named != parent(name)) {
             return Err(EndReason::WrongLease);
         }
-        if hold.is_preempted(self.clock) { Err(EndReason::PREEMPTED) } else { Ok(name.clone()) }
+        if hold.is_preempted(self.clock) { Err(EndReason::Preempted) } else { Ok(name.clone()) }
     }
 
     fn release(&mut self, release: &Release, successor: Option<&str>) -> OutcomeSummary {

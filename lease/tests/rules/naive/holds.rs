@@ -75,7 +75,7 @@ impl NaiveTable {
         let hold = lease.hold.take().expect("the lease is held");
         lease.is_job |= fails && lease.has_account && hold.request.terms.due_time.is_some();
         let token = lease.token;
-        let ran_out = [EndReason::Expired, EndReason::Unclaimed, EndReason::PREEMPTED].contains(&reason);
+        let ran_out = [EndReason::Expired, EndReason::Unclaimed, EndReason::Preempted].contains(&reason);
         lease.past.push(hold.summary(token, (has_facts && ran_out).then(|| entry(hold.renewed_at, []).wall)));
         lease.idle_since = now;
         lease.revision = revision;

@@ -16,11 +16,11 @@ mod yields;
 use std::{collections::BTreeMap, sync::Arc};
 
 use tenure_lease::{
-    Acquire, Attachment, Command, EndReason, HoldChange, Limits, Options, Refusal, ReleaseOutcome, Sender, Share,
-    Terms, UnixMillis,
+    Acquire, Attachment, Command, EndReason, HoldChange, Limits, Refusal, ReleaseOutcome, Sender, Share, Terms,
+    UnixMillis,
 };
 
-use super::fixture::{entry, namespace};
+use super::fixture::{entry, namespace, version_for};
 
 /// The content of an outcome, with the lease reduced to a few numbers.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,6 +31,11 @@ pub(crate) enum OutcomeSummary {
     Denied { token: u64, waiters: u32 },
     Ended { token: u64, reason: EndReason },
     Released { outcome: ReleaseOutcome, token: Option<u64> },
+    ShardsMismatch { in_use: u32 },
+    Yielding { token: u64 },
+    NoSuchWaiter { token: u64, waiters: u32 },
+    Completed { revision: u64 },
+    NotARun { token: u64, waiters: u32 },
     Put { revision: u64 },
     Deleted { token: u64, waiters: u32 },
     Done,
@@ -41,6 +46,7 @@ pub(crate) enum OutcomeSummary {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum NoticeSummary {
     Granted(u64, u64, u64),
+    Offered(u64, u64, u64),
     Denied(u64, u64),
     Ended(u64, u64, EndReason),
     Moved(u64, u64),
@@ -302,27 +308,24 @@ impl NaiveTable {
         &mut self,
         stamp: u64,
         commands: &[Command],
-        options: &[Options],
         senders: &[Sender],
     ) -> (Vec<OutcomeSummary>, Vec<NoticeSummary>, Vec<EventSummary>) {
         self.clock = self.clock.max(stamp);
-        if options.iter().any(|options| *options != Options::default()) {
-            self.version = self.version.max(7);
-        }
-        let runs_first = |(at, command): &(usize, &Command)| match command {
-            Command::Revoke(_) => options[*at].completes,
+        self.version = commands.iter().map(version_for).fold(self.version, u32::max);
+        let runs_first = |(_, command): &(usize, &Command)| match command {
+            Command::Complete(_) => true,
             Command::Replace(replace) => matches!(replace.hold, HoldChange::Renew { .. } | HoldChange::Release),
-            _ => matches!(command, Command::Renew(_) | Command::Release(_) | Command::KeepSession { .. }),
+            _ => matches!(command, Command::Renew(_) | Command::Release { .. } | Command::KeepSession { .. }),
         };
         let mut outcomes: Vec<(usize, OutcomeSummary)> = Vec::new();
         for (at, command) in commands.iter().enumerate().filter(runs_first) {
             self.sender = principal(senders, at);
-            outcomes.push((at, self.run(command, &options[at])));
+            outcomes.push((at, self.run(command)));
         }
         self.run_timers();
         for (at, command) in commands.iter().enumerate().filter(|command| !runs_first(command)) {
             self.sender = principal(senders, at);
-            outcomes.push((at, self.run(command, &options[at])));
+            outcomes.push((at, self.run(command)));
         }
         self.remove_orphans();
         outcomes.sort_by_key(|(at, _)| *at);

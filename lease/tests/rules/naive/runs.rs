@@ -1,6 +1,6 @@
 //! Due times, their completion, and the recent holds of a lease in the naive table.
 
-use tenure_lease::{EndReason, Refusal, Revoke, Terms, UnixMillis};
+use tenure_lease::{Complete, EndReason, Refusal, Terms, UnixMillis};
 
 use super::{Hold, HoldSummary, Lease, NaiveTable, OutcomeSummary, UPDATED};
 
@@ -22,7 +22,7 @@ impl Hold {
 }
 
 impl NaiveTable {
-    pub(super) fn complete(&mut self, hold: &Revoke) -> OutcomeSummary {
+    pub(super) fn complete(&mut self, hold: &Complete) -> OutcomeSummary {
         let (name, token) = (&self.meant(&hold.key.name, hold.token), hold.token);
         let Some(lease) = self.leases.get(name) else { return OutcomeSummary::Refused(Refusal::NotFound) };
         let remembered = 8 + usize::from(lease.hold.is_some());
@@ -30,13 +30,15 @@ impl NaiveTable {
         if !(is_foreign && self.version >= 8)
             && lease.history().take(remembered).any(|(other, _, has_completed, _)| other == token && has_completed)
         {
-            return OutcomeSummary::Put { revision: lease.revision };
+            return OutcomeSummary::Completed { revision: lease.revision };
         }
         if lease.hold.is_none() || lease.token != token || !self.may_use(lease) {
             let reason = self.renewable(token, Some(&hold.key.name)).expect_err("the token does not hold this lease");
             return OutcomeSummary::Ended { token, reason };
         }
-        let Some(due_time) = self.hold(name).request.terms.due_time else { return self.denied(name) };
+        let Some(due_time) = self.hold(name).request.terms.due_time else {
+            return OutcomeSummary::NotARun { token, waiters: self.lease(name).waiters.len() as u32 };
+        };
         self.hold(name).has_completed = true;
         let revision = self.next_revision();
         let lease = self.lease(name);
@@ -48,9 +50,9 @@ impl NaiveTable {
         let mut done: Vec<_> = done.map(|waiter| (waiter.request.terms.due_time, waiter.id)).collect();
         done.sort();
         for (_, id) in done {
-            self.end_wait(name, id, EndReason::ALREADY_DONE);
+            self.end_wait(name, id, EndReason::AlreadyDone);
         }
         self.settle(name, None);
-        OutcomeSummary::Put { revision: self.lease(name).revision }
+        OutcomeSummary::Completed { revision: self.lease(name).revision }
     }
 }

@@ -186,7 +186,7 @@ impl NaiveTable {
         self.begin_hold(shard, request, Some((worker.id, worker.session)), token, ended);
         self.inherit(shard, before);
         self.note_grant(shard, worker.id);
-        self.notices.push(NoticeSummary::Granted(worker.session, worker.id, token));
+        self.notices.push(NoticeSummary::Offered(worker.session, worker.id, token));
     }
 
     /// Ends the place to which a hold was granted, if the hold is an unclaimed shard and the place is still there.

@@ -36,7 +36,7 @@ impl NaiveTable {
                     let hold = self.hold(&name);
                     let reason = match (hold.claim, hold.yield_at) {
                         (Some(_), _) => EndReason::Unclaimed,
-                        (None, Some(time)) if time <= hold.deadline => EndReason::PREEMPTED,
+                        (None, Some(time)) if time <= hold.deadline => EndReason::Preempted,
                         (None, _) => EndReason::Expired,
                     };
                     self.drop_silent_worker(&name);

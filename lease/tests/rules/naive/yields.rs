@@ -2,27 +2,27 @@
 
 use std::collections::BTreeSet;
 
-use tenure_lease::{EndReason, Options, Refusal, ReleaseOutcome, Revoke};
+use tenure_lease::{EndReason, Refusal, ReleaseOutcome, Yield};
 
 use super::{NaiveTable, OutcomeSummary, Request, UPDATED, Waiter, sharing::parent};
 
 impl NaiveTable {
-    pub(super) fn ask_to_yield(&mut self, hold: &Revoke, options: &Options) -> OutcomeSummary {
+    pub(super) fn ask_to_yield(&mut self, hold: &Yield) -> OutcomeSummary {
         let name = &self.meant(&hold.key.name, hold.token);
         let Some(lease) = self.leases.get(name).cloned() else { return OutcomeSummary::Refused(Refusal::NotFound) };
-        let token = Some(lease.token);
+        let token = lease.token;
         if lease.hold.is_none() || lease.token != hold.token {
-            return OutcomeSummary::Released { outcome: ReleaseOutcome::NotHolder, token };
+            return OutcomeSummary::Released { outcome: ReleaseOutcome::NotHolder, token: Some(token) };
         }
         if lease.is_shared() {
             return OutcomeSummary::Refused(self.held_by_another(&lease));
         }
-        if options.successor.as_ref().is_some_and(|successor| !self.name_successor(name, successor)) {
-            return self.denied(name);
+        if hold.successor.as_ref().is_some_and(|successor| !self.name_successor(name, successor)) {
+            return OutcomeSummary::NoSuchWaiter { token, waiters: lease.waiters.len() as u32 };
         }
-        self.begin_yield(name, options.terms.drain_ms);
+        self.begin_yield(name, hold.drain_ms);
         self.settle(parent(name), None);
-        OutcomeSummary::Released { outcome: ReleaseOutcome::Released, token }
+        OutcomeSummary::Yielding { token }
     }
 
     /// Sets the time of a yield, or brings it forward.

@@ -18,7 +18,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use tenure_lease::{LeaseTime, WaiterId, bug, engine::LeaseView};
+use tenure_lease::{LeaseTime, LeaseView, WaiterId, bug};
 use tenure_proto::{
     peer::v1::{self as peer, Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
     v1::{self, acquire_response::Result as AcquireResult},

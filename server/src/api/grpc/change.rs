@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use serde_json::json;
-use tenure_lease::{Refusal, engine::EndReason};
+use tenure_lease::{EndReason, Refusal};
 use tenure_proto::{
     peer::v1::{self as peer, Command, Outcome, command::Kind, outcome::Kind as OutcomeKind, replace::Hold},
     v1::{self, release_response::Outcome as Released},
@@ -171,9 +171,9 @@ impl Service {
     fn hold_of_another(&self, permissions: &Permissions, command: &Command) -> Option<Refusal> {
         let (principal, key) = (&permissions.principal()?.name, validate::trusted(Nature::of(command).key?.clone()));
         let table = self.parts.applied_state.table.read();
-        let lease = table.view_of(&key)?;
+        let lease = table.get(&key)?;
         let left_ms = lease.deadline.filter(|deadline| *deadline >= table.clock())?.remaining_at(table.clock());
-        table.loss(lease.token, None, Some(principal)).filter(|lost| lost.reason != EndReason::Preempted)?;
+        table.lost(lease.token, None, Some(principal)).filter(|lost| lost.reason != EndReason::Preempted)?;
         Some(Refusal::HeldByAnother { holder: lease.holder.clone()?, token: lease.token, left_ms })
     }
 }

@@ -112,7 +112,7 @@ async fn find_holds(
 ) -> Option<KnownHolds> {
     let (mut holds, lease, revision) = {
         let table = service.parts.applied_state.table.read();
-        (recent_holds(&table, key), table.view_of(key), table.revision())
+        (recent_holds(&table, key), table.get(key), table.revision())
     };
     let recent_since = holds.last().map_or(u64::MAX, RecordedHold::token);
     let mut complete_since = match (&lease, holds.last()) {

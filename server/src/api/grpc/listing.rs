@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use tenure_lease::{LeaseTime, Leases, engine::LeaseView};
+use tenure_lease::{LeaseTime, LeaseView, Leases};
 use tenure_proto::v1;
 
 use super::{
@@ -251,7 +251,7 @@ pub(super) fn list_at_once(
         if table.count(&query.scope) > max_in_scope {
             return None;
         }
-        (table.views(&query.scope, &query.selector), table.clock(), table.revision())
+        (table.list(&query.scope, &query.selector), table.clock(), table.revision())
     };
     if leases.len() > limits.leases {
         return None;
@@ -285,7 +285,7 @@ impl Reading<'_> {
         let places = table.places(&query.scope);
         let from = from.clamp(places.start, places.end);
         let to = places.end.min(from + LEASES_PER_PIECE);
-        let leases = &mut table.views(from..to, &query.selector);
+        let leases = &mut table.matching(from..to, &query.selector);
         let (result, next) = work(Stretch { revision: table.revision(), clock: table.clock(), leases });
         let next = next.unwrap_or(to);
         Ok((result, if next < places.end { self.keep(&table, next) } else { Cursor::End }, places.end - next))
@@ -339,7 +339,7 @@ fn visit<T>(
         let Some(next) = leases.next() else { return Ok((result, Cursor::End, 0)) };
         // Only a list that goes on needs the order of all leases, which may take long.
         let places = table.places(&reading.query.scope);
-        let mut there = table.views(places.clone(), &reading.query.selector);
+        let mut there = table.matching(places.clone(), &reading.query.selector);
         let place = there.find(|(_, lease)| lease.uid == next.uid).map_or(places.end, |(place, _)| place);
         drop(there);
         return Ok((result, reading.keep(&Arc::new(table), place), places.end - place));
@@ -355,5 +355,5 @@ fn visit<T>(
 fn few(service: &Service, query: &Query) -> Option<(Vec<LeaseView>, Leases)> {
     let table = service.parts.applied_state.table.read();
     (table.count(&query.scope) <= MAX_LISTED_AT_ONCE)
-        .then(|| (table.views(&query.scope, &query.selector), table.leases()))
+        .then(|| (table.list(&query.scope, &query.selector), table.leases()))
 }

@@ -3,10 +3,7 @@
 
 use std::time::Duration;
 
-use tenure_lease::{
-    LeaseKey, LeaseTable,
-    engine::{EndReason, Lost},
-};
+use tenure_lease::{EndReason, LeaseKey, LeaseTable, Lost};
 use tenure_proto::{peer::v1 as peer, v1};
 
 use super::{ReplicaParts, call::of_lease, change::HOLD_OF_ANOTHER};
@@ -38,7 +35,7 @@ pub(super) async fn take_lost(
         |index: usize, lost: &[(usize, v1::Lost)]| lost.binary_search_by_key(&index, |lost| lost.0).is_ok();
     let suspect = |table: &LeaseTable| {
         let mut samples = renew.tokens.iter().enumerate().step_by(renew.tokens.len() / SAMPLES + 1);
-        samples.any(|(index, token)| !is_decided(index, &lost) && table.loss(*token, None, principal).is_some())
+        samples.any(|(index, token)| !is_decided(index, &lost) && table.lost(*token, None, principal).is_some())
     };
     // While an entry is being applied, the renewal is treated as if nothing were lost, because it must not wait for the
     // table.
@@ -50,7 +47,7 @@ pub(super) async fn take_lost(
         let found = undecided.filter_map(|(index, token)| {
             let key = renew.keys.get(index).filter(|key| !key.name.is_empty());
             let key = key.map(|key| LeaseKey::trusted(key.namespace.as_str(), key.name.as_str()));
-            table.loss(*token, key.as_ref(), principal).map(|lost| (index, lost_to_wire(lost)))
+            table.lost(*token, key.as_ref(), principal).map(|lost| (index, lost_to_wire(lost)))
         });
         let found: Vec<_> = found.collect();
         drop(table);
@@ -99,7 +96,7 @@ fn forbidden(parts: &ReplicaParts, permissions: &Permissions, renew: &peer::Rene
             return Some(EndReason::UnknownToken);
         }
         let key = table.key_of_token(token).filter(|key| !may_acquire(&key.namespace, &key.name))?;
-        let is_own = table.loss(token, Some(&key), permissions.principal().map(|principal| &principal.name)).is_none();
+        let is_own = table.lost(token, Some(&key), permissions.principal().map(|principal| &principal.name)).is_none();
         Some(if is_own { EndReason::Revoked } else { EndReason::UnknownToken })
     };
     let lost = |(index, token): (usize, &u64)| {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tenure_lease::{LeaseKey, LeaseTable, WaiterId, engine::LeaseView};
+use tenure_lease::{LeaseKey, LeaseTable, LeaseView, WaiterId};
 
 /// The number of free shards beyond which a group is filling up. Fewer are offered at once, because they may be moving.
 const MANY_FREE: u32 = 1024;
@@ -25,10 +25,10 @@ pub(super) struct Offers {
 impl Offers {
     /// Returns the unclaimed shards of a worker that this has not returned before, if there are any.
     pub(super) fn take_new(&mut self, table: &LeaseTable, key: &LeaseKey, worker: WaiterId) -> Option<Vec<LeaseView>> {
-        let mut shards = table.offered_views(key, worker);
+        let mut shards = table.offered(key, worker);
         shards.retain(|shard| shard.token > self.newest);
         self.newest = shards.last()?.token;
-        self.pause = table.view_of(key).and_then(|group| {
+        self.pause = table.get(key).and_then(|group| {
             let standing = group.standing();
             let is_filling = standing.shards.saturating_sub(standing.subleases) > MANY_FREE;
             is_filling.then(|| (PAUSE_PER_WORKER * group.waiters).min(MAX_PAUSE))

@@ -1,7 +1,7 @@
 //! The stream of an `Acquire` that waits in the queue of a lease.
 
 use futures::{StreamExt as _, stream};
-use tenure_lease::{WaiterId, engine::NoticeKind};
+use tenure_lease::{NoticeKind, WaiterId};
 use tenure_proto::{
     peer::v1::{self as peer, command::Kind as CommandKind},
     v1::{self, acquire_response::Result as AcquireResult},
@@ -199,7 +199,7 @@ impl QueuedCall {
 
     fn moved(&self, position: u32) -> v1::AcquireResponse {
         let key = self.call.acquire.key.clone().unwrap_or_default();
-        let lease = self.call.service.parts.applied_state.table.read().view_of(&validate::trusted(key));
+        let lease = self.call.service.parts.applied_state.table.read().get(&validate::trusted(key));
         let lease = lease.map(|lease| self.call.lease_with_time_left(&lease));
         self.call.response(queued(position, lease))
     }

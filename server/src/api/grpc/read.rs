@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_lease::{LeaseKey, engine::PROCESS_DIED};
+use tenure_lease::{LeaseKey, PROCESS_DIED};
 use tenure_proto::v1;
 use tonic::{Request, Status};
 
@@ -54,9 +54,8 @@ pub(super) async fn get(service: &Service, request: Request<v1::GetRequest>) -> 
     let (found, holds, queue, now, revision) = {
         let table = service.parts.applied_state.table.read();
         let shown = if request.include_queue { MAX_WAITERS_SHOWN } else { 0 };
-        let queue = table.first_waiters(&key, shown).into_iter().zip(table.waiter_terms(&key, shown));
-        let queue = queue.zip(table.are_left_out(&key, shown));
-        (table.view_of(&key), recent_holds(&table, &key), queue, table.clock(), table.revision())
+        let queue = table.first_waiters(&key, shown);
+        (table.get(&key), recent_holds(&table, &key), queue, table.clock(), table.revision())
     };
     let found = found.ok_or_else(|| status::not_found(&format!("{}/{}", key.namespace, key.name)))?;
     let mut lease = judged_to_wire(&found, Some(now), service.wall());
@@ -64,15 +63,15 @@ pub(super) async fn get(service: &Service, request: Request<v1::GetRequest>) -> 
     if !permissions.allow(&of_lease(Verb::History, &key.namespace, &key.name)) {
         lease.recent_holds.iter_mut().filter(|hold| hold.end_revision != 0).for_each(|hold| hold.principal.clear());
     }
-    let queue = queue.map(|((place, (terms, successor)), left_out)| v1::Waiter {
-        left_out,
+    let queue = queue.into_iter().map(|place| v1::Waiter {
+        left_out: place.is_left_out,
         holder: place.holder.to_string(),
         waited: place.waited_ms.map(duration_to_wire),
         detached: !place.is_attached,
-        share: terms.share.map(share_to_wire),
-        priority: terms.priority,
-        successor,
-        due_time: terms.due_time.map(timestamp_to_wire),
+        share: place.terms.share.map(share_to_wire),
+        priority: place.terms.priority,
+        successor: place.is_successor,
+        due_time: place.terms.due_time.map(timestamp_to_wire),
     });
     Ok(v1::GetResponse { header: service.headers.at(revision), lease: Some(lease), queue: queue.collect() })
 }

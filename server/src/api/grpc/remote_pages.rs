@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
-use tenure_lease::{LeaseTime, Scope, Selector, engine::LeaseView};
+use tenure_lease::{LeaseTime, LeaseView, Scope, Selector};
 use tenure_proto::peer::v1::{PlacedLeases, ReadPageRequest, ReadPageResponse, WholeLease};
 use tonic::Status;
 
@@ -73,7 +73,7 @@ impl Fetched {
         let PlacedLeases { leases, places } = PlacedLeases::decode(self.0.leases.clone()).ok()?;
         let placed = |(lease, at): (WholeLease, _)| {
             let work = lease.work.clone();
-            Some((place(at), LeaseView::from_released(whole_lease_from_wire(lease)?).with_work_bytes(&work)?))
+            Some((place(at), whole_lease_from_wire(lease)?.with_work_bytes(&work)?))
         };
         leases.into_iter().zip(places).map(placed).collect()
     }
@@ -134,12 +134,12 @@ impl Service {
             let from = place(request.place).clamp(places.start, places.end);
             let (mut found, mut bytes) = (PlacedLeases::default(), 0);
             let mut next = places.end.min(from + LEASES_PER_PIECE);
-            for (at, lease) in table.views(from..next, &selector.with_kind(kind_from_wire(request.kind))) {
+            for (at, lease) in table.matching(from..next, &selector.with_kind(kind_from_wire(request.kind))) {
                 if found.leases.len() >= place(request.max_leases.max(1).into()) || bytes >= MAX_BYTES {
                     next = at;
                     break;
                 }
-                let lease = WholeLease { work: lease.work_bytes().into(), ..whole_lease_to_wire(&lease.released()) };
+                let lease = WholeLease { work: lease.work_bytes().into(), ..whole_lease_to_wire(&lease) };
                 bytes += lease.encoded_len();
                 found.leases.push(lease);
                 found.places.push(at as u64);

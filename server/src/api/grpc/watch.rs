@@ -119,7 +119,7 @@ impl Initial {
         if let (Scope::Namespace(namespace), Some(name)) = (&filter.scope, &filter.name) {
             let table = service.parts.applied_state.table.read();
             let lease = table
-                .view_of(&LeaseKey::trusted(namespace.clone(), name.clone()))
+                .get(&LeaseKey::trusted(namespace.clone(), name.clone()))
                 .filter(|lease| filter.selector.matches(&lease.labels));
             return Ok((
                 lease

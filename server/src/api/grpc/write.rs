@@ -41,7 +41,7 @@ async fn token_or_present(service: &Service, token: u64, key: &Option<Key>, time
         return Ok(token);
     }
     service.parts.reads.barrier(timeout).await.map_err(|error| status::read(&error))?;
-    let lease = service.parts.applied_state.table.read().view_of(&validate::trusted(key.clone().unwrap_or_default()));
+    let lease = service.parts.applied_state.table.read().get(&validate::trusted(key.clone().unwrap_or_default()));
     Ok(lease.filter(|lease| lease.holder.is_some()).map_or(0, |lease| lease.token))
 }
 

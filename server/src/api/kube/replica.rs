@@ -7,7 +7,7 @@ use tenure_kube::{
     store::{Change, Decision, Filter, Freshness, LeaseRead, Need, Query, RequestKind, Store, StoreError, User, Verb},
     table::Now,
 };
-use tenure_lease::{Command, LeaseKey, Outcome, UnixMillis};
+use tenure_lease::{LeaseKey, UnixMillis};
 
 use super::{errors, listing::Leases, watching::Changes};
 use crate::{
@@ -168,7 +168,7 @@ impl Store for Replica {
     fn read(&self, key: &LeaseKey) -> LeaseRead {
         let table = self.0.parts.applied_state.table.read();
         // Kubernetes knows no subleases, and no names with a colon.
-        let lease = table.get(key).filter(|lease| lease.number().is_none());
+        let lease = table.get(key).filter(|lease| lease.number().is_none()).map(|lease| lease.plain);
         LeaseRead { lease, revision: table.revision(), clock: table.clock() }
     }
 
@@ -182,13 +182,6 @@ impl Store for Replica {
 
     async fn namespaces(&self, caller: &Caller) -> Result<(Vec<Arc<str>>, u64), StoreError> {
         super::listing::namespaces(&self.0, caller).await
-    }
-
-    async fn submit(&self, caller: &Caller, command: Command) -> Result<Outcome, StoreError> {
-        match self.change(caller, Change::new(command, Vec::new())).await? {
-            Decision::Outcome(outcome) => Ok(outcome),
-            other => Err(StoreError::Invalid(format!("the command was not sent: {other:?}"))),
-        }
     }
 
     fn change(&self, caller: &Caller, change: Change<'_>) -> impl Future<Output = Result<Decision, StoreError>> + Send {

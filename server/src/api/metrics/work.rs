@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use prometheus_client::metrics::{family::Family, gauge::Gauge};
-use tenure_lease::{
-    UnixMillis,
-    engine::{JobState, LeaseView},
-};
+use tenure_lease::{JobState, LeaseView, UnixMillis};
 
 use super::{Page, Sources};
 use crate::api::access::{Need, Permissions, Verb};

@@ -50,7 +50,7 @@ use openraft::{
     metrics::{RaftMetrics, WaitError},
 };
 use parking_lot::Mutex;
-use tenure_lease::{RaftLeaderId, engine::Outcome};
+use tenure_lease::{Outcome, RaftLeaderId};
 use tokio::sync::{SetOnce, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 

@@ -17,7 +17,7 @@ use openraft::{
     storage::{EntryResponder, RaftStateMachine},
 };
 use parking_lot::Mutex;
-use tenure_lease::{RaftLeaderId, engine::Outcome};
+use tenure_lease::{Outcome, RaftLeaderId};
 use tokio::sync::watch;
 
 use super::{

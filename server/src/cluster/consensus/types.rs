@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use openraft::{RaftTypeConfig, alias, impls::leader_id_adv, vote::RaftLeaderId as _};
-use tenure_lease::engine::Outcome;
+use tenure_lease::Outcome;
 
 use super::runtime::Runtime;
 use crate::cluster::peer::Node;

@@ -10,10 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use tenure_lease::{
-    Applied, LeaseTable, LeaseTime, RaftLeaderId,
-    engine::{self, Entry},
-};
+use tenure_lease::{Applied, Entry, LeaseTable, LeaseTime, RaftLeaderId};
 use tokio::sync::watch;
 
 pub(crate) use self::hashes::hash_tables;
@@ -65,7 +62,7 @@ pub(crate) trait OnApplied: Send + Sync {
         false
     }
     /// Receives the effects of one applied entry. `applied.outcomes` is empty here.
-    fn applied(&self, table: &LeaseTable, applied: &engine::Applied, endings: &Endings);
+    fn applied(&self, table: &LeaseTable, applied: &Applied, endings: &Endings);
     /// Learns that a snapshot has replaced the whole table, so that there is a gap in the events.
     fn replaced(&self, table: &LeaseTable);
 }
@@ -124,10 +121,10 @@ impl AppliedState {
             let before = table.clock();
             let noted = AppliedEntry { index, proposer: committed_by, wall: entry.wall, remarks };
             let is_inert = entry.proposer != committed_by;
-            let mut applied = table.execute(committed_by, entry, want_renewals);
+            let mut applied = table.apply(committed_by, entry, want_renewals);
             self.next_hash.offer(index, before, &table);
             if let Some(observer) = &self.observer {
-                observer.applied(index, committed_by, &table, &applied.clone().released());
+                observer.applied(index, committed_by, &table, &applied);
             }
             *self.first_expired.lock() = applied.first_expired;
             let has_events_without_commands = applied.outcomes.is_empty() && !applied.events.is_empty();

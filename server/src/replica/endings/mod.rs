@@ -15,8 +15,8 @@ mod timeline;
 use std::collections::HashMap;
 
 use tenure_lease::{
-    EndReason, EventKind, Hold, HoldFacts, Lease, LeaseKey, LeaseTable, RaftLeaderId, UnixMillis,
-    engine::{Applied, ClosedHold, EventView},
+    Applied, ClosedHold, EndReason, EventKind, EventView, Hold, HoldFacts, Lease, LeaseKey, LeaseTable, RaftLeaderId,
+    UnixMillis,
 };
 use tenure_proto::v1;
 

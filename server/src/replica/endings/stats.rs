@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use prometheus_client::metrics::histogram::Histogram;
-use tenure_lease::{EventKind, Hold, LeaseKey, LeaseTable, SHARED_HOLDER, UnixMillis, engine::EventView};
+use tenure_lease::{EventKind, EventView, Hold, LeaseKey, LeaseTable, SHARED_HOLDER, UnixMillis};
 use tenure_proto::v1::{self, ending::Cause};
 
 use super::{LeaseUse, cause::Period, key_of};

@@ -63,7 +63,7 @@ impl Fixture {
         let mut remarks = Vec::new();
         let (entry, version) = decode_with_remarks(&bytes, &mut remarks).unwrap();
         self.table.use_version(version);
-        let applied = self.table.execute(self.leader, entry, false);
+        let applied = self.table.apply(self.leader, entry, false);
         let entry = AppliedEntry { index: self.index, proposer: self.leader, wall, remarks };
         let endings = self.tracker.observe(entry, &self.table, &applied);
         self.ended.extend(endings.ended);

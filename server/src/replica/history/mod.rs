@@ -23,7 +23,7 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use parking_lot::Mutex;
-use tenure_lease::{LeaseTable, engine::Applied};
+use tenure_lease::{Applied, LeaseTable};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::replica::{applied::OnApplied, endings::Endings};

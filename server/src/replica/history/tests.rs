@@ -3,9 +3,8 @@
 use super::*;
 use crate::replica::applied::{AppliedState, Progress};
 use tenure_lease::{
-    Acquire, Command, EndReason, Entry, Hold, LeaseKey, LeaseTime, Limits, RaftLeaderId, Release, ReleaseBy, SessionId,
-    UnixMillis,
-    engine::{self, Outcome},
+    Acquire, Command, EndReason, Entry, Hold, LeaseKey, LeaseTime, Limits, Outcome, RaftLeaderId, Release, ReleaseBy,
+    SessionId, Terms, UnixMillis,
 };
 
 struct Fixture {
@@ -50,10 +49,7 @@ impl Fixture {
             commands: vec![command],
             ..Entry::default()
         };
-        self.applied_state
-            .apply(self.index, RaftLeaderId::default(), Some(engine::Entry::from_released(entry, Vec::new())))
-            .outcomes
-            .remove(0)
+        self.applied_state.apply(self.index, RaftLeaderId::default(), Some(entry)).outcomes.remove(0)
     }
 
     fn revision(&self) -> u64 {
@@ -79,10 +75,14 @@ impl Fixture {
             labels: Arc::default(),
             annotations: Arc::default(),
         };
-        let Outcome::Granted { lease, .. } = self.apply(Command::Acquire(Box::new(acquire))) else {
+        let Outcome::Granted { lease, .. } = self.apply(Command::Acquire(Box::new((acquire, Terms::default())))) else {
             panic!("the lease is free")
         };
-        self.apply(Command::Release(Box::new(Release { key: key.clone(), by: ReleaseBy::Token(lease.token) })));
+        self.apply(Command::Release {
+            release: Box::new(Release { key: key.clone(), by: ReleaseBy::Token(lease.token) }),
+            successor: None,
+            result: None,
+        });
         lease.token
     }
 

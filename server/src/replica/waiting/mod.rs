@@ -19,10 +19,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_lease::{
-    LeaseKey, LeaseTable, LeaseTime, SessionId, WaiterId,
-    engine::{Applied, NoticeKind},
-};
+use tenure_lease::{Applied, LeaseKey, LeaseTable, LeaseTime, NoticeKind, SessionId, WaiterId};
 use tenure_proto::peer::v1::{Command, KeepSession, command};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;

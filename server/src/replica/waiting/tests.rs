@@ -3,10 +3,7 @@
 use super::*;
 use crate::replica::applied::Progress;
 use futures::FutureExt as _;
-use tenure_lease::{
-    Acquire, Command as Core, Entry, Limits, RaftLeaderId, Release, ReleaseBy,
-    engine::{self, Outcome},
-};
+use tenure_lease::{Acquire, Command as Core, Entry, Limits, Outcome, RaftLeaderId, Release, ReleaseBy, Terms};
 
 const HERE: SessionId = SessionId(7);
 const ELSEWHERE: SessionId = SessionId(8);
@@ -39,26 +36,26 @@ impl Fixture {
     fn apply(&mut self, command: Core) -> Outcome {
         self.index += 1;
         let entry = Entry { stamp: LeaseTime(self.index), commands: vec![command], ..Entry::default() };
-        self.applied_state
-            .apply(self.index, RaftLeaderId::default(), Some(engine::Entry::from_released(entry, Vec::new())))
-            .outcomes
-            .remove(0)
+        self.applied_state.apply(self.index, RaftLeaderId::default(), Some(entry)).outcomes.remove(0)
     }
 
     fn acquire(&mut self, holder: &str, session: SessionId) -> Outcome {
-        self.apply(Core::Acquire(Box::new(Acquire {
-            key: key(),
-            holder: holder.into(),
-            duration_ms: 60_000,
-            request_id: "r".into(),
-            wait_ms: 600_000,
-            reclaim: false,
-            holder_data: Arc::from(&b""[..]),
-            session,
-            retention_ms: 3_600_000,
-            labels: Arc::default(),
-            annotations: Arc::default(),
-        })))
+        self.apply(Core::Acquire(Box::new((
+            Acquire {
+                key: key(),
+                holder: holder.into(),
+                duration_ms: 60_000,
+                request_id: "r".into(),
+                wait_ms: 600_000,
+                reclaim: false,
+                holder_data: Arc::from(&b""[..]),
+                session,
+                retention_ms: 3_600_000,
+                labels: Arc::default(),
+                annotations: Arc::default(),
+            },
+            Terms::default(),
+        ))))
     }
 
     /// Puts a holder into the queue of the lease, which another one holds. Returns its waiter id and position.
@@ -70,7 +67,7 @@ impl Fixture {
     }
 
     fn release(&mut self, by: ReleaseBy) {
-        self.apply(Core::Release(Box::new(Release { key: key(), by })));
+        self.apply(Core::Release { release: Box::new(Release { key: key(), by }), successor: None, result: None });
     }
 
     fn token(&self) -> u64 {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_lease::{LeaseKey, engine::RequestKey};
+use tenure_lease::{LeaseKey, RequestKey};
 use tokio::sync::OwnedMutexGuard;
 
 /// Everything by which the lease table tells one request from another.

@@ -3,10 +3,7 @@
 
 use std::sync::Arc;
 
-use tenure_lease::{
-    Event, EventKind, Lease, Scope, Selector,
-    engine::{EventView, LeaseView},
-};
+use tenure_lease::{Event, EventKind, EventView, Lease, LeaseView, Scope, Selector};
 
 /// The leases that a watcher asked for.
 #[derive(Clone, Debug)]

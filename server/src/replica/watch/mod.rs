@@ -24,10 +24,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_lease::{
-    EventKind, LeaseTable,
-    engine::{Applied, EventView},
-};
+use tenure_lease::{Applied, EventKind, EventView, LeaseTable};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_lease::{Compacted, LeaseTable, Scope, bug, engine::EventView};
+use tenure_lease::{Compacted, EventView, LeaseTable, Scope, bug};
 use tokio::sync::Notify;
 
 use super::{Delivery, Filter, MAX_QUEUED, Shared, WatchHub};
@@ -306,7 +306,7 @@ impl Subscription {
         let mut state = self.inbox.state.lock();
         let Some(seen) = state.behind else { return Ok(()) };
         let after = self.missed.map_or(seen, |missed| missed.after);
-        for event in table.event_views_after(seen)? {
+        for event in table.events_after(seen)? {
             let Some(delivery) = self.inbox.filter.delivery(&event) else { continue };
             // However full the queues of other watches are, this watch can go on.
             if state.queue.len() == self.inbox.limit

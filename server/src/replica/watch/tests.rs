@@ -7,8 +7,7 @@ use crate::replica::applied::{AppliedState, Progress};
 use futures::FutureExt as _;
 use tenure_lease::{
     Acquire, Command, Entry, Labels, LeaseKey, LeaseTime, Limits, Put, RaftLeaderId, Renew, RenewItem, Scope,
-    SessionId,
-    engine::{self},
+    SessionId, Terms,
 };
 
 const QUEUE: usize = 1_024;
@@ -38,11 +37,7 @@ impl Fixture {
     fn apply_only(&mut self, commands: Vec<Command>) {
         self.index += 1;
         let entry = Entry { stamp: LeaseTime(self.index), commands, ..Entry::default() };
-        self.applied_state.apply(
-            self.index,
-            RaftLeaderId::default(),
-            Some(engine::Entry::from_released(entry, Vec::new())),
-        );
+        self.applied_state.apply(self.index, RaftLeaderId::default(), Some(entry));
     }
 
     /// Puts the applied events into the queues. There are too few watches here for a pause.
@@ -69,19 +64,22 @@ impl Fixture {
 
     /// Has a holder acquire a lease, and returns the token.
     fn acquire(&mut self, name: &str) -> u64 {
-        self.apply(vec![Command::Acquire(Box::new(Acquire {
-            key: LeaseKey::trusted("default", name),
-            holder: "h".into(),
-            duration_ms: 60_000,
-            request_id: "r".into(),
-            wait_ms: 0,
-            reclaim: false,
-            holder_data: Arc::from(&b""[..]),
-            session: SessionId(0),
-            retention_ms: 1_000,
-            labels: Arc::default(),
-            annotations: Arc::default(),
-        }))]);
+        self.apply(vec![Command::Acquire(Box::new((
+            Acquire {
+                key: LeaseKey::trusted("default", name),
+                holder: "h".into(),
+                duration_ms: 60_000,
+                request_id: "r".into(),
+                wait_ms: 0,
+                reclaim: false,
+                holder_data: Arc::from(&b""[..]),
+                session: SessionId(0),
+                retention_ms: 1_000,
+                labels: Arc::default(),
+                annotations: Arc::default(),
+            },
+            Terms::default(),
+        )))]);
         self.revision()
     }
 

@@ -11,7 +11,7 @@ use std::{iter, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt, stream::FuturesUnordered};
-use tenure_lease::{LeaseKey, LeaseTable, LeaseTime, RaftLeaderId, Refusal, UnixMillis, engine::Outcome};
+use tenure_lease::{LeaseKey, LeaseTable, LeaseTime, Outcome, RaftLeaderId, Refusal, UnixMillis};
 use tenure_proto::peer::v1::{Bootstrap, Command, command::Kind};
 use tokio::{runtime::Handle, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -274,7 +274,7 @@ impl Observations for LeaderView<'_> {
 fn is_blocked_acquire(command: &Command, table: &LeaseTable) -> bool {
     let Some(Kind::Acquire(acquire)) = &command.kind else { return false };
     let Some(key) = acquire.key.as_ref().filter(|_| acquire.wait_ms > 0 && !acquire.reclaim) else { return false };
-    table.view_of(&LeaseKey::trusted(key.namespace.as_str(), key.name.as_str())).is_some_and(|lease| lease.waiters > 0)
+    table.get(&LeaseKey::trusted(key.namespace.as_str(), key.name.as_str())).is_some_and(|lease| lease.waiters > 0)
 }
 
 fn load_of(jobs: &[QueuedCommand]) -> Load {

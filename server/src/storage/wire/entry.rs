@@ -9,10 +9,9 @@ use std::{collections::HashMap, sync::Arc};
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use tenure_lease::{
-    Acquire, Attachment, COUNTER_END, Delete, Detach, HoldChange, Labels, LeaseKey, LeaseTime, Limits, Put, PutHold,
-    Quota, Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender, SessionId, SetData,
-    Share, Terms, UnixMillis, WaiterId,
-    engine::{AbandonedRequest, Command, Complete, Entry, Yield},
+    AbandonedRequest, Acquire, Attachment, COUNTER_END, Command, Complete, Delete, Detach, Entry, HoldChange, Labels,
+    LeaseKey, LeaseTime, Limits, Put, PutHold, Quota, Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem,
+    Replace, Revoke, Sender, SessionId, SetData, Share, Terms, UnixMillis, WaiterId, Yield,
 };
 use tenure_proto::peer::v1 as peer;
 
@@ -117,12 +116,14 @@ fn acquire_from_wire(acquire: peer::Acquire) -> Result<Command, DecodeError> {
 }
 
 fn terms(given: peer::Terms) -> Terms {
-    let mut terms = Terms::default();
-    terms.share = given.share.map(|share| Share { limit: share.limit, weight: share.weight.max(1) });
-    terms.priority = given.priority;
-    (terms.preempt_after_ms, terms.drain_ms) = (given.preempt_after_ms.map(short_ms), given.drain_ms.map(short_ms));
-    (terms.shards, terms.due_time) = (given.shards, nonzero(given.due_time_ms).map(UnixMillis));
-    terms
+    Terms {
+        share: given.share.map(|share| Share { limit: share.limit, weight: share.weight.max(1) }),
+        priority: given.priority,
+        preempt_after_ms: given.preempt_after_ms.map(short_ms),
+        drain_ms: given.drain_ms.map(short_ms),
+        shards: given.shards,
+        due_time: nonzero(given.due_time_ms).map(UnixMillis),
+    }
 }
 
 fn short_ms(ms: u64) -> u32 {

@@ -2,10 +2,7 @@
 //!
 //! Replicas of the previous release read these messages, so some outcomes share a kind, and their command tells them apart.
 
-use tenure_lease::{
-    LeaseTime, QuotaKind, QuotaScope, Refusal, ReleaseOutcome,
-    engine::{Outcome, RenewResult},
-};
+use tenure_lease::{LeaseTime, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
 use tenure_proto::{peer::v1 as peer, v1};
 
 use super::{
@@ -19,10 +16,10 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
     use peer::{command::Kind as CommandKind, outcome::Kind};
     let kind = match outcome {
         Outcome::Put { lease } if matches!(command.kind, Some(CommandKind::Replace(_))) => {
-            Kind::Replaced(whole_lease_to_wire(&lease.released()))
+            Kind::Replaced(whole_lease_to_wire(&lease))
         }
         Outcome::Deleted { lease } if matches!(&command.kind, Some(CommandKind::Delete(delete)) if delete.if_renew_revision != 0) => {
-            Kind::Removed(whole_lease_to_wire(&lease.released()))
+            Kind::Removed(whole_lease_to_wire(&lease))
         }
         Outcome::Renewed { results, yields: None } => Kind::Renewed(renewed_to_wire(results)),
         Outcome::Renewed { results, yields: Some(yields) } => {
@@ -43,7 +40,9 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
             Kind::Denied(lease_to_wire(&lease, Some(now)))
         }
         Outcome::Ended { token, reason } => Kind::Ended(ended_to_wire(token, reason)),
-        Outcome::ShardsMismatch { in_use } => Kind::Refused(refusal_to_wire(Refusal::shards_mismatch(in_use))),
+        Outcome::ShardsMismatch { in_use } => {
+            Kind::Refused(refusal_to_wire(Refusal::RevisionMismatch { current: in_use.into() }))
+        }
         Outcome::Yielding { lease } => Kind::Released(peer::ReleasedOutcome {
             outcome: v1::release_response::Outcome::Released.into(),
             lease: Some(lease_to_wire(&lease, None)),

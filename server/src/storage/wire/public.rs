@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use tenure_lease::{
-    Hold, Labels, LeaseState, LeaseTime, Share, UnixMillis,
-    engine::{Account, Attempts, EndReason, Group, Job, LeaseView, Lost, Results},
+    Account, Attempts, EndReason, Group, Hold, Job, Labels, LeaseState, LeaseTime, LeaseView, Lost, Results, Share,
+    UnixMillis,
 };
 use tenure_proto::v1;
 
@@ -39,8 +39,7 @@ const fn end_reason_to_wire(reason: EndReason) -> v1::hold::EndReason {
 
 /// Returns why a hold has ended, or `Unspecified` while it lasts.
 pub(crate) fn hold_end_to_wire(hold: &Hold) -> v1::hold::EndReason {
-    let Some(reason) = hold.end_reason else { return v1::hold::EndReason::Unspecified };
-    end_reason_to_wire(EndReason::from_public(reason, hold.token))
+    hold.end_reason.map_or(v1::hold::EndReason::Unspecified, end_reason_to_wire)
 }
 
 /// Converts the response to a request that is over. Its token is 0 if it was never granted.

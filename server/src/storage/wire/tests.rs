@@ -5,10 +5,9 @@ use std::{collections::HashMap, sync::Arc};
 use bytes::Bytes;
 use prost::Message as _;
 use tenure_lease::{
-    Acquire, COUNTER_END, Command, Delete, Detach, Labels, Lease, LeaseKey, LeaseState, LeaseTime, Limits, Put, Quota,
-    QuotaKind, QuotaScope, Quotas, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem, Sender, SessionId,
-    UnixMillis, WaiterId,
-    engine::{self, EndReason, LeaseView, Lost, Outcome, RenewResult},
+    Acquire, COUNTER_END, Command, Delete, Detach, EndReason, Labels, Lease, LeaseKey, LeaseState, LeaseTime,
+    LeaseView, Limits, Lost, Outcome, Put, Quota, QuotaKind, QuotaScope, Quotas, RaftLeaderId, Refusal, Release,
+    ReleaseBy, Renew, RenewItem, RenewResult, Sender, SessionId, Terms, UnixMillis, WaiterId,
 };
 use tenure_proto::{peer::v1 as peer, v1};
 
@@ -37,7 +36,7 @@ fn core_labels() -> Arc<Labels> {
     Arc::new(Labels::from([("app".into(), "web".into()), ("tier".into(), "front".into())]))
 }
 
-fn through_the_log(kind: peer::command::Kind) -> Result<engine::Command, DecodeError> {
+fn through_the_log(kind: peer::command::Kind) -> Result<Command, DecodeError> {
     let command = peer::Command::from(kind);
     let bytes = encode_entry(
         PROPOSER,
@@ -62,7 +61,6 @@ fn through_the_log(kind: peer::command::Kind) -> Result<engine::Command, DecodeE
 
 /// Compares the `Debug` texts, which contain everything, because commands have no `PartialEq`.
 fn assert_reads(kind: peer::command::Kind, expected: &Command) {
-    let expected = engine::Command::from_released(expected.clone(), Default::default());
     assert_eq!(format!("{:?}", through_the_log(kind).unwrap()), format!("{expected:?}"));
 }
 
@@ -80,11 +78,19 @@ fn every_command_survives_the_log() {
             successor: String::new(),
             result: None,
         }),
-        &Command::Release(Box::new(Release { key: core_key(), by: ReleaseBy::Token(9) })),
+        &Command::Release {
+            release: Box::new(Release { key: core_key(), by: ReleaseBy::Token(9) }),
+            successor: None,
+            result: None,
+        },
     );
     assert_reads(
         Kind::Release(peer::Release { key: wire_key(), token: 9, undelivered: true, ..Default::default() }),
-        &Command::Release(Box::new(Release { key: core_key(), by: ReleaseBy::Undelivered(9) })),
+        &Command::Release {
+            release: Box::new(Release { key: core_key(), by: ReleaseBy::Undelivered(9) }),
+            successor: None,
+            result: None,
+        },
     );
     assert_reads(
         Kind::Release(peer::Release {
@@ -97,10 +103,14 @@ fn every_command_survives_the_log() {
             successor: String::new(),
             result: None,
         }),
-        &Command::Release(Box::new(Release {
-            key: core_key(),
-            by: ReleaseBy::Request { holder: "a".into(), request_id: "r".into() },
-        })),
+        &Command::Release {
+            release: Box::new(Release {
+                key: core_key(),
+                by: ReleaseBy::Request { holder: "a".into(), request_id: "r".into() },
+            }),
+            successor: None,
+            result: None,
+        },
     );
     assert_reads(
         Kind::KeepSession(peer::KeepSession { session: u64::MAX, close: true }),
@@ -121,19 +131,22 @@ fn every_command_survives_the_log() {
             labels: wire_labels(),
             annotations: wire_labels(),
         }),
-        &Command::Acquire(Box::new(Acquire {
-            key: core_key(),
-            holder: "a".into(),
-            duration_ms: 15_000,
-            request_id: "r".into(),
-            wait_ms: 60_000,
-            reclaim: true,
-            holder_data: Arc::from(&b"10.0.0.1"[..]),
-            session: SessionId(5),
-            retention_ms: 3_600_000,
-            labels: core_labels(),
-            annotations: core_labels(),
-        })),
+        &Command::Acquire(Box::new((
+            Acquire {
+                key: core_key(),
+                holder: "a".into(),
+                duration_ms: 15_000,
+                request_id: "r".into(),
+                wait_ms: 60_000,
+                reclaim: true,
+                holder_data: Arc::from(&b"10.0.0.1"[..]),
+                session: SessionId(5),
+                retention_ms: 3_600_000,
+                labels: core_labels(),
+                annotations: core_labels(),
+            },
+            Terms::default(),
+        ))),
     );
     assert_reads(
         Kind::Detach(peer::Detach { key: wire_key(), session: 5, waiter: 6 }),
@@ -326,7 +339,7 @@ fn no_truncation_of_an_entry_panics() {
 }
 
 fn sample_lease() -> LeaseView {
-    LeaseView::from_released(Lease {
+    LeaseView::from_encoded(Lease {
         namespace: "default".into(),
         name: "db".into(),
         uid: 0x0011_2233_4455_8677_8899_aabb_ccdd_eeff,
@@ -419,7 +432,7 @@ fn each_end_reason_has_its_own_number_on_the_wire() {
         token: 7,
         acquire_time: UnixMillis(1),
         end_time: Some(UnixMillis(2)),
-        end_reason: Some(Core::Preempted.to_public()),
+        end_reason: Some(Core::Preempted),
         end_revision: 8,
     };
     assert_eq!(hold_end_to_wire(&preempted), Wire::Preempted);

@@ -2,7 +2,9 @@
 //! see whole leases, with their attachments.
 
 use bytes::Bytes;
-use tenure_lease::{Attachment, Command, HoldChange, Lease, LeaseKey, LeaseState, LeaseTime, Outcome, UnixMillis};
+use tenure_lease::{
+    Attachment, Command, HoldChange, Lease, LeaseKey, LeaseState, LeaseTime, LeaseView, Outcome, UnixMillis,
+};
 use tenure_proto::{peer::v1 as peer, v1};
 
 use super::{
@@ -35,7 +37,13 @@ pub(crate) fn command_to_wire(command: &Command) -> Option<peer::Command> {
         .into(),
         Command::Acquire(_)
         | Command::Renew(_)
-        | Command::Release(_)
+        | Command::Release { .. }
+        | Command::AcquireRun(_)
+        | Command::UpdateJob(_)
+        | Command::Abandon(_)
+        | Command::Yield(_)
+        | Command::Complete(_)
+        | Command::Report
         | Command::Revoke(_)
         | Command::SetData(_)
         | Command::Put(_)
@@ -50,8 +58,8 @@ pub(crate) fn command_to_wire(command: &Command) -> Option<peer::Command> {
 pub(crate) fn outcome_from_wire(outcome: peer::Outcome) -> Option<Outcome> {
     use peer::outcome::Kind;
     Some(match outcome.kind? {
-        Kind::Replaced(lease) => Outcome::Put { lease: whole_lease_from_wire(lease)?.into() },
-        Kind::Removed(lease) => Outcome::Deleted { lease: whole_lease_from_wire(lease)?.into() },
+        Kind::Replaced(lease) => Outcome::Put { lease: whole_lease_from_wire(lease)? },
+        Kind::Removed(lease) => Outcome::Deleted { lease: whole_lease_from_wire(lease)? },
         Kind::Refused(refusal) => Outcome::Refused(refusal_from_wire(refusal)?),
         _ => return None,
     })
@@ -81,7 +89,8 @@ fn attachment_to_wire(attachment: &Attachment) -> peer::Attachment {
     }
 }
 
-pub(crate) fn whole_lease_to_wire(lease: &Lease) -> peer::WholeLease {
+/// Converts a lease and its standing, without its work.
+pub(crate) fn whole_lease_to_wire(lease: &LeaseView) -> peer::WholeLease {
     let state = match lease.state {
         LeaseState::Free => v1::lease::State::Free,
         LeaseState::Held => v1::lease::State::Held,
@@ -91,7 +100,7 @@ pub(crate) fn whole_lease_to_wire(lease: &Lease) -> peer::WholeLease {
         key: Some(peer::Key { namespace: lease.namespace.as_ref().to_owned(), name: lease.name.as_ref().to_owned() }),
         uid: Bytes::copy_from_slice(&lease.uid.to_be_bytes()),
         labels: labels_to_wire(&lease.labels),
-        annotations: labels_to_wire(&lease.annotations),
+        annotations: labels_to_wire(&lease.encoded_annotations()),
         state: state.into(),
         holder: lease.holder.as_deref().or(lease.last_holder.as_deref()).unwrap_or_default().to_owned(),
         holder_data: Bytes::copy_from_slice(&lease.holder_data),
@@ -115,7 +124,7 @@ pub(crate) fn whole_lease_to_wire(lease: &Lease) -> peer::WholeLease {
 }
 
 /// Reads a whole lease. Returns `None` if it has no key, no valid UID or no known state.
-pub(crate) fn whole_lease_from_wire(lease: peer::WholeLease) -> Option<Lease> {
+pub(crate) fn whole_lease_from_wire(lease: peer::WholeLease) -> Option<LeaseView> {
     let state = match lease.state() {
         v1::lease::State::Unspecified => return None,
         v1::lease::State::Free => LeaseState::Free,
@@ -127,7 +136,7 @@ pub(crate) fn whole_lease_from_wire(lease: peer::WholeLease) -> Option<Lease> {
     let was_granted = lease.token != 0;
     let holder = was_granted.then(|| lease.holder.into());
     let (holder, last_holder) = if state == LeaseState::Held { (holder, None) } else { (None, holder) };
-    Some(Lease {
+    Some(LeaseView::from_encoded(Lease {
         namespace: key.namespace.into(),
         name: key.name.into(),
         uid: u128::from_be_bytes(lease.uid[..].try_into().ok()?),
@@ -152,14 +161,14 @@ pub(crate) fn whole_lease_from_wire(lease: peer::WholeLease) -> Option<Lease> {
         create_revision: lease.create_revision,
         attachment: lease.attachment.map(attachment),
         attachment_revision: lease.attachment_revision,
-    })
+    }))
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use tenure_lease::{Acquire, Delete, Entry, LeaseTable, Limits, RaftLeaderId, Refusal, Replace, SessionId};
+    use tenure_lease::{Acquire, Delete, Entry, LeaseTable, Limits, RaftLeaderId, Refusal, Replace, SessionId, Terms};
 
     use super::*;
     use crate::storage::wire::{
@@ -195,8 +204,8 @@ mod tests {
         let bytes = encode_entry(proposer, LeaseTime(now), UnixMillis(now), [&sent].into_iter(), 0);
         let (entry, _) = decode_entry(&bytes).expect("readable");
         assert_eq!(format!("{:?}", entry.commands), format!("[{command:?}]"), "everything is in the log");
-        let outcome = table.execute(proposer, entry, false).outcomes.remove(0);
-        (outcome.clone().released(), outcome_from_wire(outcome_to_wire(outcome, LeaseTime(now), &sent)))
+        let outcome = table.apply(proposer, entry, false).outcomes.remove(0);
+        (outcome.clone(), outcome_from_wire(outcome_to_wire(outcome, LeaseTime(now), &sent)))
     }
 
     #[test]
@@ -232,12 +241,14 @@ mod tests {
             labels: Arc::default(),
             annotations: Arc::default(),
         };
-        let commands = vec![Command::Acquire(Box::new(waiting))];
+        let commands = vec![Command::Acquire(Box::new((waiting, Terms { priority: 3, ..Terms::default() })))];
         table.apply(RaftLeaderId::default(), Entry { stamp: LeaseTime(now), commands, ..Entry::default() }, false);
         let current = table.get(&key()).expect("the lease exists").renew_revision;
         let (outcome, received) = run(&mut table, now, &replace(current, HoldChange::Release));
         assert!(matches!(&outcome, Outcome::Put { lease } if lease.unclaimed && lease.holder.as_deref() == Some("z")));
         assert_eq!(received, Some(outcome));
+        let sent = whole_lease_to_wire(&table.get(&key()).expect("the lease exists"));
+        assert_eq!(sent.annotations[":priority"], "3", "peers read the standing from the annotations");
 
         let (refused, received) = run(&mut table, now, &replace(7, HoldChange::Keep));
         assert!(matches!(refused, Outcome::Refused(Refusal::Changed { .. })));

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use tenure_lease::{
-    UnixMillis,
-    engine::{Attend, HoldResult, JobAction, Kind, LeftOut, LeftOutReason, NextRun, RunId},
-};
+use tenure_lease::{Attend, HoldResult, JobAction, Kind, LeftOut, LeftOutReason, NextRun, RunId, UnixMillis};
 use tenure_proto::{
     peer::v1 as peer,
     v1::{self, update_job_request::Action},

@@ -1,7 +1,7 @@
 //! Entries of the Raft log. They are decoded, and applied to a lease table that is not empty.
 
 use prost::Message as _;
-use tenure_lease::{LeaseTable, engine::Entry};
+use tenure_lease::{Entry, LeaseTable};
 use tenure_proto::peer::v1 as peer;
 use tenure_server::fuzzing as server;
 

@@ -4,7 +4,7 @@
 use std::fs;
 
 use prost::Message;
-use tenure_lease::{LeaseTime, RaftLeaderId, engine::Entry};
+use tenure_lease::{Entry, LeaseTime, RaftLeaderId};
 use tenure_proto::{
     peer::v1::{self as peer, command::Kind},
     v1,
@@ -141,7 +141,7 @@ fn replaces() -> Vec<Kind> {
 fn with_attachments() -> tenure_lease::LeaseTable {
     let mut table = table::sample();
     let (entry, _) = server::entry(&entry(3_000, &replaces())).expect("a written entry can be read");
-    table.execute(entry.proposer, entry, false);
+    table.apply(entry.proposer, entry, false);
     table
 }
 
@@ -390,12 +390,11 @@ fn peers() -> NamedInputs {
 fn answers() -> NamedInputs {
     let table = table::sample();
     let lease = table
-        .views(&tenure_lease::Scope::All, &tenure_lease::Selector::default())
+        .list(&tenure_lease::Scope::All, &tenure_lease::Selector::default())
         .into_iter()
         .find(|lease| &*lease.name == "job")
         .expect("the sample table has this lease");
-    let outcome =
-        server::outcome(tenure_lease::engine::Outcome::Denied { lease }, table.clock(), &peer::Command::default());
+    let outcome = server::outcome(tenure_lease::Outcome::Denied { lease }, table.clock(), &peer::Command::default());
     let Some(peer::outcome::Kind::Denied(mut lease)) = outcome.kind else { unreachable!("the outcome is a denial") };
     let ended = v1::Hold { holder: "worker-0".into(), token: 9, end_reason: 2, end_revision: 10, ..Default::default() };
     lease.recent_holds = vec![ended, v1::Hold { acquire_time: lease.acquire_time, ..Default::default() }];

@@ -7,8 +7,7 @@ use std::{
 };
 
 use tenure_lease::{
-    Entry, Labels, LeaseTable, LeaseTime, MAX_AHEAD_MS, RaftLeaderId, Scope, Selector, UnixMillis,
-    engine::{self},
+    Applied, Entry, Labels, LeaseTable, LeaseTime, MAX_AHEAD_MS, RaftLeaderId, Scope, Selector, UnixMillis,
 };
 use tenure_proto::peer::v1 as peer;
 use tenure_server::fuzzing as server;
@@ -62,17 +61,17 @@ pub(super) fn check_aging(mut table: LeaseTable) {
 pub(super) fn sample() -> LeaseTable {
     let mut table = LeaseTable::new();
     for entry in seeds::entries() {
-        table.execute(entry.proposer, entry, false);
+        table.apply(entry.proposer, entry, false);
     }
     table
 }
 
 /// Applies an entry by the rules of its format, if that is 7 or later.
-pub(super) fn apply(table: &mut LeaseTable, entry: engine::Entry, format: u32) -> engine::Applied {
+pub(super) fn apply(table: &mut LeaseTable, entry: Entry, format: u32) -> Applied {
     if format >= 7 {
         table.use_version(format);
     }
-    table.execute(entry.proposer, entry, true)
+    table.apply(entry.proposer, entry, true)
 }
 
 /// Returns the sample table after it has got subleases, priorities and yields.

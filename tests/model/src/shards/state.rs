@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use tenure_lease::{
-    Acquire, Applied, Command, Detach, EndReason, Event, EventKind, LeaseTable, NoticeKind, Options, Outcome, Release,
-    ReleaseBy, Renew, RenewItem, RenewResult, WaiterId,
+    Acquire, Applied, Command, Detach, EndReason, EventKind, EventView, LeaseTable, NoticeKind, Outcome, ReleaseBy,
+    Renew, RenewItem, RenewResult, Terms, WaiterId,
 };
 
 use super::{Seen, Shards};
 use crate::{
     replicated::key,
-    stored::{SESSION, StoredTable, apply, apply_after, request},
+    stored::{SESSION, StoredTable, apply, apply_after, release, request},
     unseen::Unseen,
 };
 
@@ -145,8 +145,8 @@ impl ShardsState {
 
     /// Applies the commands of a step, and notes what the workers hear of it.
     pub(super) fn step(&mut self, table: &mut LeaseTable, action: ShardsAction) {
-        let plain = |table: &mut LeaseTable, command| apply(table, Some(command), Options::default());
-        let release = |table: &mut LeaseTable, by| plain(table, Command::Release(Box::new(Release { key: key(), by })));
+        let plain = |table: &mut LeaseTable, command| apply(table, Some(command));
+        let release = |table: &mut LeaseTable, by| plain(table, release(key(), by));
         let at = |worker| self.places.iter().position(|place| place.worker == worker).expect("the worker has a place");
         let deadline = |table: &LeaseTable, token| table.get(&table.key_of_token(token)?)?.deadline;
         let promised: Vec<_> = self.holds.iter().map(|hold| (*hold.token, deadline(table, *hold.token))).collect();
@@ -197,8 +197,10 @@ impl ShardsState {
             renewal(self.holds.iter().filter(|hold| renews(hold))),
             Command::KeepSession { session: SESSION, close: false },
         ];
-        let applied = apply_after(table, STEP_MS, commands, Options::default());
-        let Outcome::Renewed(results) = &applied.outcomes[0] else { unreachable!("a renewal has no other outcome") };
+        let applied = apply_after(table, STEP_MS, commands);
+        let Outcome::Renewed { results, .. } = &applied.outcomes[0] else {
+            unreachable!("a renewal has no other outcome")
+        };
         let mut results = results.iter();
         for hold in &mut self.holds {
             let is_renewed = renews(hold) && matches!(results.next(), Some(RenewResult::Renewed { .. }));
@@ -224,16 +226,15 @@ impl ShardsState {
     }
 
     fn send(&self, table: &mut LeaseTable, request: &Acquire) -> Applied {
-        let mut options = Options::default();
-        (options.terms.shards, options.terms.drain_ms) = (self.last_workers.len() as u32, Some(DRAIN_MS));
-        apply(table, Some(Command::Acquire(Box::new(request.clone()))), options)
+        let terms = Terms { shards: self.last_workers.len() as u32, drain_ms: Some(DRAIN_MS), ..Terms::default() };
+        apply(table, Some(Command::Acquire(Box::new((request.clone(), terms)))))
     }
 
     fn hear(&mut self, applied: &Applied) {
         applied.events.iter().for_each(|event| self.hear_event(event));
         for notice in &applied.notices {
             match &notice.kind {
-                NoticeKind::Granted(shard) => {
+                NoticeKind::Offered(shard) => {
                     let place = self.places.iter().find(|place| *place.id == notice.waiter);
                     let is_its_own = |place: &Place| shard.holder.as_ref() == Some(&place.request.holder);
                     self.has_misdelivered |= !place.is_some_and(|place| place.is_attached && is_its_own(place));
@@ -249,11 +250,11 @@ impl ShardsState {
         self.seen.dedup();
     }
 
-    fn hear_event(&mut self, event: &Event) {
+    fn hear_event(&mut self, event: &EventView) {
         let Some(number) = event.lease.number() else { return };
         let at = self.holds.iter().position(|hold| hold.number == number);
         if let (EventKind::Updated, Some(at)) = (event.kind, at) {
-            self.holds[at].yields = event.lease.standing().yield_at.is_some();
+            self.holds[at].yields = event.standing().yield_at.is_some();
             return;
         }
         if let Some(before) = at.map(|at| self.holds.remove(at)) {
@@ -261,7 +262,7 @@ impl ShardsState {
             self.seen.extend(match event.ended.as_ref().and_then(|hold| hold.end_reason) {
                 Some(EndReason::Released) if before.yields => Some(Seen::Move),
                 Some(EndReason::Reclaimed) => Some(Seen::Reclaim),
-                Some(EndReason::PREEMPTED) => Some(Seen::Preemption),
+                Some(EndReason::Preempted) => Some(Seen::Preemption),
                 _ => None,
             });
         }

@@ -33,12 +33,13 @@ impl Kind {
     const URGENT_READER: Self = Self { priority: 1, preempt_after: Some(0), ..Self::READER };
 
     fn terms(self) -> Terms {
-        let mut terms = Terms::default();
-        terms.share = self.share.map(|(limit, weight)| Share { limit, weight });
-        terms.priority = self.priority.into();
-        terms.preempt_after_ms = self.preempt_after.map(u32::from);
-        terms.drain_ms = self.drain.map(u32::from);
-        terms
+        Terms {
+            share: self.share.map(|(limit, weight)| Share { limit, weight }),
+            priority: self.priority.into(),
+            preempt_after_ms: self.preempt_after.map(u32::from),
+            drain_ms: self.drain.map(u32::from),
+            ..Terms::default()
+        }
     }
 }
 

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use tenure_lease::{
-    Acquire, Applied, Command, Detach, LeaseTable, Options, Outcome, Release, ReleaseBy, Renew, RenewItem, RenewResult,
-    Revoke, WaiterId,
+    Acquire, Applied, Command, Detach, LeaseTable, Outcome, Release, ReleaseBy, Renew, RenewItem, RenewResult,
+    WaiterId, Yield,
 };
 
 use super::{Kind, Rule, Seen, Sharing};
 use crate::{
     replicated::key,
-    stored::{SESSION, StoredTable, apply, request},
+    stored::{SESSION, StoredTable, apply, release, request},
     unseen::Unseen,
 };
 
@@ -137,19 +137,16 @@ impl SharingState {
 
     /// Applies the command of a step, and notes what its sender knows. Returns the results that are left to judge.
     fn step(&mut self, table: &mut LeaseTable, action: SharingAction) -> Applied {
-        let plain = |table: &mut LeaseTable, command| apply(table, Some(command), Options::default());
+        let plain = |table: &mut LeaseTable, command| apply(table, Some(command));
         match action {
             SharingAction::Tick => {
                 self.tick();
-                apply(table, None, Options::default())
+                apply(table, None)
             }
             SharingAction::Acquire(kind) => self.acquire(table, kind),
             SharingAction::Leave(at) => {
                 let Acquire { holder, request_id, .. } = Acquire::clone(&self.waiters.remove(at).request);
-                plain(
-                    table,
-                    Command::Release(Box::new(Release { key: key(), by: ReleaseBy::Request { holder, request_id } })),
-                )
+                plain(table, release(key(), ReleaseBy::Request { holder, request_id }))
             }
             SharingAction::Detach(at) => {
                 self.waiters[at].is_attached = false;
@@ -170,16 +167,18 @@ impl SharingState {
             SharingAction::Renew(at) => self.renew(table, at),
             SharingAction::Release(at, next) => {
                 let by = ReleaseBy::Token(*self.holds.remove(at).token);
-                let options = self.name_successor(next);
-                apply(table, Some(Command::Release(Box::new(Release { key: key(), by }))), options)
+                let (release, successor) = (Box::new(Release { key: key(), by }), self.name_successor(next));
+                apply(table, Some(Command::Release { release, successor, result: None }))
             }
             SharingAction::Reclaim(at) => self.reclaim(table, at),
             SharingAction::Yield(at, drain, next) => {
-                let mut options = self.name_successor(next);
-                (options.yields, options.terms.drain_ms) = (true, Some(drain.into()));
+                let (successor, drain_ms) = (self.name_successor(next), Some(drain.into()));
                 let hold = &mut self.holds[at];
                 hold.yield_in = Some(hold.yield_in.unwrap_or(i8::MAX).min(drain.cast_signed()));
-                apply(table, Some(Command::Revoke(Box::new(Revoke { key: key(), token: *hold.token }))), options)
+                apply(
+                    table,
+                    Some(Command::Yield(Box::new(Yield { key: key(), token: *hold.token, drain_ms, successor }))),
+                )
             }
         }
     }
@@ -213,8 +212,8 @@ impl SharingState {
 
     fn renew(&mut self, table: &mut LeaseTable, at: usize) -> Applied {
         let item = RenewItem { token: *self.holds[at].token, duration_ms: None, key: Some(Box::new(key())) };
-        let applied = apply(table, Some(Command::Renew(Renew { items: vec![item] })), Options::default());
-        let is_renewed = matches!(&applied.outcomes[0], Outcome::Renewed(results)
+        let applied = apply(table, Some(Command::Renew(Renew { items: vec![item] })));
+        let is_renewed = matches!(&applied.outcomes[0], Outcome::Renewed { results, .. }
             if matches!(results[..], [RenewResult::Renewed { .. }]));
         self.demand(Rule::Renewals, is_renewed == (self.holds[at].yield_in != Some(-1)));
         if is_renewed {
@@ -242,19 +241,14 @@ impl SharingState {
         Applied::default()
     }
 
-    /// Makes a waiter the only successor, and returns the options that tell the table so.
-    fn name_successor(&mut self, next: Option<usize>) -> Options {
-        let mut options = Options::default();
-        if let Some(next) = next {
-            self.waiters.iter_mut().enumerate().for_each(|(at, waiter)| waiter.is_successor = at == next);
-            options.successor = Some(self.waiters[next].request.holder.clone());
-        }
-        options
+    /// Makes a waiter the only successor, and returns its name.
+    fn name_successor(&mut self, next: Option<usize>) -> Option<Arc<str>> {
+        let next = next?;
+        self.waiters.iter_mut().enumerate().for_each(|(at, waiter)| waiter.is_successor = at == next);
+        Some(self.waiters[next].request.holder.clone())
     }
 }
 
 fn send(table: &mut LeaseTable, request: &Acquire, kind: Kind) -> Applied {
-    let mut options = Options::default();
-    options.terms = kind.terms();
-    apply(table, Some(Command::Acquire(Box::new(request.clone()))), options)
+    apply(table, Some(Command::Acquire(Box::new((request.clone(), kind.terms())))))
 }

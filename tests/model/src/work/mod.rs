@@ -8,8 +8,8 @@ use std::{collections::HashSet, sync::Arc};
 pub use seen::{GROUP, JOB, NAMESPACE, SHARDS, due_after, group_seen, job_seen};
 use tenure_checker::{GroupJudge, JobJudge, history::BROKEN};
 use tenure_lease::{
-    Acquire, Detach, LeaseTable, Release, ReleaseBy, Renew, RenewItem, Terms, UnixMillis,
-    engine::{Attend, Command, Complete, Entry, HoldResult, Job, JobAction, NextRun},
+    Acquire, Attend, Command, Complete, Detach, Entry, HoldResult, Job, JobAction, LeaseTable, NextRun, Release,
+    ReleaseBy, Renew, RenewItem, Terms, UnixMillis,
 };
 
 use self::seen::{key, periods};
@@ -47,7 +47,7 @@ fn explore(depth: usize, steps: fn(&LeaseTable) -> Vec<Step>) -> Result<usize, &
                 let stamp = table.clock().after(ms);
                 let entry =
                     Entry { proposer: raft_leader(1), stamp, wall: UnixMillis(stamp.0), commands, senders: Vec::new() };
-                let events = table.execute(raft_leader(1), entry, false).events;
+                let events = table.apply(raft_leader(1), entry, false).events;
                 table.check_invariants();
                 let problem = events.iter().filter_map(job_seen).find_map(|seen| job.see(&seen));
                 problem.or_else(|| group.see(&group_seen(&table, &events)?)).map_or(Ok(()), Err)?;
@@ -79,7 +79,7 @@ fn next_run(job: &Job, after: UnixMillis, missed: usize) -> Option<(NextRun, u64
 }
 
 fn job_steps(table: &LeaseTable) -> Vec<Step> {
-    let lease = table.view_of(&key(JOB));
+    let lease = table.get(&key(JOB));
     let job = lease.as_ref().and_then(|lease| lease.work().job.clone()).unwrap_or_default();
     let act = |action| (0, vec![Command::UpdateJob(Box::new((key(JOB), action)))]);
     let attend = Attend { if_period_revision: job.period_revision(), if_due_time: job.next_due(), ..Attend::default() };
@@ -109,8 +109,7 @@ fn job_steps(table: &LeaseTable) -> Vec<Step> {
             steps.push((0, vec![Command::Complete(Box::new(complete)), release(JOB, token, None)]));
         }
     } else if let Some(due) = job.next_due() {
-        let mut terms = Terms::default();
-        terms.due_time = Some(due);
+        let terms = Terms { due_time: Some(due), ..Terms::default() };
         let acquire = Acquire { wait_ms: 0, ..request(key(JOB), "runner", &table.revision().to_string(), 2_000) };
         steps.push((due.0.saturating_sub(table.clock().0), vec![Command::AcquireRun(Box::new((acquire, terms)))]));
     }
@@ -123,7 +122,7 @@ fn group_steps(table: &LeaseTable) -> Vec<Step> {
     let place =
         |name: &str| places.iter().find(|(it, _)| *it.holder == *name && it.is_attached).map(|(_, (id, _))| *id);
     let mut work = vec![Command::KeepSession { session: SESSION, close: false }];
-    for shard in (0..SHARDS).filter_map(|number| table.view_of(&key(&format!("{GROUP}:{number}")))) {
+    for shard in (0..SHARDS).filter_map(|number| table.get(&key(&format!("{GROUP}:{number}")))) {
         work.extend(shard.holder.as_deref().filter(|name| place(name).is_some()).map(|name| match shard.token {
             token if name.starts_with(BROKEN) => release(GROUP, token, Some(true)),
             token if shard.standing().yield_at.is_some() => release(GROUP, token, None),
@@ -133,8 +132,7 @@ fn group_steps(table: &LeaseTable) -> Vec<Step> {
     let join_or_die = |name: &str| match place(name) {
         Some(waiter) => Command::Detach(Box::new(Detach { key: key(GROUP), session: SESSION, waiter })),
         None => {
-            let mut terms = Terms::default();
-            terms.shards = SHARDS;
+            let terms = Terms { shards: SHARDS, ..Terms::default() };
             Command::Acquire(Box::new((request(key(GROUP), name, name, 5_000), terms)))
         }
     };

@@ -1,10 +1,7 @@
 //! The job and the group as the checker wants to see them. The simulation has the same two.
 
 use tenure_checker::history::{GroupSeen, JobSeen};
-use tenure_lease::{
-    EndReason, LeaseKey, LeaseTable, UnixMillis,
-    engine::{EventView, JobState},
-};
+use tenure_lease::{EndReason, EventView, JobState, LeaseKey, LeaseTable, UnixMillis};
 
 /// The namespace of both.
 pub const NAMESPACE: &str = "work";
@@ -29,7 +26,7 @@ pub fn due_after(periods: impl Iterator<Item = (u64, Option<u64>)>, after: u64) 
     first
 }
 
-pub(super) fn periods(job: &tenure_lease::engine::Job) -> impl Iterator<Item = (u64, Option<u64>)> {
+pub(super) fn periods(job: &tenure_lease::Job) -> impl Iterator<Item = (u64, Option<u64>)> {
     job.periods.iter().map(|it| (it.since.0, it.schedules[0].parse().ok().filter(|_| !it.paused)))
 }
 
@@ -63,13 +60,13 @@ pub fn job_seen(event: &EventView) -> Option<JobSeen> {
 /// Returns the state of the group after an entry with these events, once it exists.
 #[must_use]
 pub fn group_seen(table: &LeaseTable, events: &[EventView]) -> Option<GroupSeen> {
-    let shown = table.view_of(&key(GROUP))?.group().unwrap_or_default();
+    let shown = table.get(&key(GROUP))?.group().unwrap_or_default();
     let failed = |event: &EventView| {
         let hold = event.ended.as_ref().filter(|hold| hold.end_reason == Some(EndReason::Released))?;
         let has_failed = &*event.lease.namespace == NAMESPACE && event.work().note(hold.token)?.result.as_ref()?.failed;
         has_failed.then_some(event.lease.number()? as usize)
     };
-    let holder = |number| Some(table.view_of(&key(&format!("{GROUP}:{number}")))?.holder.as_ref()?.to_string());
+    let holder = |number| Some(table.get(&key(&format!("{GROUP}:{number}")))?.holder.as_ref()?.to_string());
     let places = table.first_waiters(&key(GROUP), usize::MAX);
     Some(GroupSeen {
         clock_ms: table.clock().0,

@@ -3,10 +3,8 @@
 use jiff::Timestamp;
 use tenure_client::v1;
 use tenure_lease::{
-    LeaseKey, LeaseTable, LeaseTime, Limits, RaftLeaderId, UnixMillis,
-    engine::{
-        Attempts, Command, Entry, HoldResult, Job, JobAction, LeaseView, LeftOut, LeftOutReason, NextRun, Outcome,
-    },
+    Attempts, Command, Entry, HoldResult, Job, JobAction, LeaseKey, LeaseTable, LeaseTime, LeaseView, LeftOut,
+    LeftOutReason, Limits, NextRun, Outcome, RaftLeaderId, UnixMillis,
 };
 
 use super::judge::Judge;
@@ -75,7 +73,7 @@ impl Cluster {
     fn execute(&mut self, commands: Vec<Command>) -> Option<Outcome> {
         let (proposer, stamp) = (RaftLeaderId::default(), LeaseTime(self.elapsed_ms));
         let entry = Entry { proposer, stamp, wall: self.wall(), commands, senders: Vec::new() };
-        let mut applied = self.table.execute(proposer, entry, false);
+        let mut applied = self.table.apply(proposer, entry, false);
         applied.events.iter().for_each(|event| self.judge.see(event));
         applied.outcomes.pop()
     }
@@ -107,11 +105,11 @@ impl Cluster {
     }
 
     pub(super) fn job(&self) -> Job {
-        self.table.view_of(&key()).and_then(|lease| lease.work().job.as_deref().cloned()).unwrap_or_default()
+        self.table.get(&key()).and_then(|lease| lease.work().job.as_deref().cloned()).unwrap_or_default()
     }
 
     pub(super) fn judge_states(&mut self, is_attended: bool) {
-        self.judge.check_states(&self.table.view_of(&key()).unwrap(), self.wall(), is_attended);
+        self.judge.check_states(&self.table.get(&key()).unwrap(), self.wall(), is_attended);
     }
 
     pub(super) fn end(mut self) -> Judge {
@@ -121,14 +119,14 @@ impl Cluster {
             self.table.freeze().write_to(&mut bytes).unwrap();
             LeaseTable::restore(&mut &bytes[..]).unwrap()
         };
-        assert_eq!(restored.view_of(&key()).unwrap().work(), self.table.view_of(&key()).unwrap().work());
+        assert_eq!(restored.get(&key()).unwrap().work(), self.table.get(&key()).unwrap().work());
         self.judge.check_end(self.wall());
         self.judge
     }
 
     /// Returns those parts of the answer to a Get that a plan reads.
     pub(super) fn seen(&self) -> Seen {
-        let Some(lease) = self.table.view_of(&key()) else { return Seen::default() };
+        let Some(lease) = self.table.get(&key()) else { return Seen::default() };
         let lease = v1::Lease {
             holder: lease.holder.as_deref().unwrap_or_default().to_owned(),
             due_time: lease.standing().due_time.map(to_wire),

@@ -3,10 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tenure_lease::{
-    UnixMillis,
-    engine::{EventView, JobState, LeaseView, LeftOut, LeftOutOutcome, LeftOutReason, Period},
-};
+use tenure_lease::{EventView, JobState, LeaseView, LeftOut, LeftOutOutcome, LeftOutReason, Period, UnixMillis};
 
 const GRACE_MS: u64 = 60_000;
 

@@ -10,10 +10,7 @@ mod runner;
 use std::{collections::BTreeSet, time::Duration};
 
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
-use tenure_lease::{
-    UnixMillis,
-    engine::{JobAction, RunId},
-};
+use tenure_lease::{JobAction, RunId, UnixMillis};
 
 use self::{
     cluster::{Cluster, left_out_from_wire},

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use jiff::Timestamp;
 use rand::{RngExt as _, rngs::SmallRng};
 use tenure_lease::{
-    Acquire, Release, ReleaseBy, Renew, RenewItem, SessionId, Terms,
-    engine::{Attend, Command, Complete, HoldResult, JobAction, Outcome, RenewResult, Yield},
+    Acquire, Attend, Command, Complete, HoldResult, JobAction, Outcome, Release, ReleaseBy, Renew, RenewItem,
+    RenewResult, SessionId, Terms, Yield,
 };
 
 use super::{
@@ -152,8 +152,7 @@ impl Runner {
 
     /// Asks for a run, and starts its command. Tells whether the runner has anything more to do in this second.
     fn ask(&mut self, cluster: &mut Cluster, rng: &mut SmallRng, run: Run, is_calm: bool) -> bool {
-        let mut terms = Terms::default();
-        terms.due_time = run.due().map(millis);
+        let terms = Terms { due_time: run.due().map(millis), ..Terms::default() };
         let acquire = Acquire {
             key: key(),
             holder: self.name.as_str().into(),

@@ -1,7 +1,4 @@
-use tenure_lease::{
-    Command, Entry, LeaseKey, LeaseTable, LeaseTime, Limits, Put, RaftLeaderId, Scope, Selector,
-    engine::{self},
-};
+use tenure_lease::{Command, Entry, LeaseKey, LeaseTable, LeaseTime, Limits, Put, RaftLeaderId, Scope, Selector};
 
 use super::*;
 use crate::replica::applied::Progress;
@@ -23,11 +20,7 @@ impl Fixture {
     fn apply(&mut self, command: Command) {
         self.index += 1;
         let entry = Entry { stamp: LeaseTime(self.index), commands: vec![command], ..Entry::default() };
-        self.applied_state.apply(
-            self.index,
-            RaftLeaderId::default(),
-            Some(engine::Entry::from_released(entry, Vec::new())),
-        );
+        self.applied_state.apply(self.index, RaftLeaderId::default(), Some(entry));
     }
 
     /// Makes a new revision, and replaces an annotation of the length `note` that only older tables hold.

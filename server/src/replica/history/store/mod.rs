@@ -21,7 +21,7 @@ use std::{
 
 use anyhow::{Context, anyhow, bail};
 use prost::Message;
-use tenure_lease::{EndReason, Hold, HoldFacts, LeaseKey, UnixMillis, engine::HoldNote};
+use tenure_lease::{EndReason, Hold, HoldFacts, HoldNote, LeaseKey, UnixMillis};
 use tenure_proto::v1;
 
 pub(crate) use self::search::Reader;
@@ -347,7 +347,7 @@ impl Record {
             token: hold.token,
             acquire_unix_ms: hold.acquire_time.0,
             end_unix_ms: hold.end_time.map(|time| time.0),
-            end_reason: hold.end_reason.map_or(0, |reason| reason as u32),
+            end_reason: hold.end_reason.map_or(0, |reason| reason.to_stored().into()),
             end_revision: hold.end_revision,
             due_unix_ms: facts.due_time.map(|time| time.0),
             is_done: facts.is_done || note.is_done,
@@ -364,13 +364,16 @@ impl Record {
     }
 
     fn hold(self) -> anyhow::Result<RecordedHold> {
-        let end_reason = u8::try_from(self.end_reason).ok().and_then(EndReason::from_number);
+        let end_reason =
+            u8::try_from(self.end_reason).ok().and_then(|number| EndReason::from_stored(number, self.token));
         let Some(end_reason) = end_reason else {
             bail!("the history has an end reason {} that this build does not know", self.end_reason)
         };
-        let mut facts = HoldFacts::default();
-        (facts.due_time, facts.is_done) = (self.due_unix_ms.map(UnixMillis), self.is_done);
-        facts.renew_time = self.renew_unix_ms.map(UnixMillis);
+        let facts = HoldFacts {
+            due_time: self.due_unix_ms.map(UnixMillis),
+            is_done: self.is_done,
+            renew_time: self.renew_unix_ms.map(UnixMillis),
+        };
         let hold = Hold {
             holder: Arc::from(self.holder),
             principal: (!self.principal.is_empty()).then(|| Arc::from(self.principal)),

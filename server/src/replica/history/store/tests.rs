@@ -33,6 +33,15 @@ fn tokens_as_of(store: &Store, name: &str, limit: usize, as_of: u64) -> Vec<u64>
 }
 
 #[test]
+fn preempted_hold_is_stored_with_the_number_6() {
+    let mut preempted = hold(1);
+    preempted.hold.end_reason = Some(EndReason::Preempted);
+    let record = Record::of(&key("a"), preempted);
+    assert_eq!(record.end_reason, 6);
+    assert_eq!(record.hold().unwrap().hold.end_reason, Some(EndReason::Preempted));
+}
+
+#[test]
 fn holds_of_a_lease_are_found_in_every_block_that_has_some() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tempfile::TempDir;
-use tenure_lease::{Lease, LeaseKey};
+use tenure_lease::{LeaseKey, LeaseView};
 use tenure_proto::peer::v1::{Acquire, Command, Key, Outcome, Release, Renew, command::Kind, outcome};
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -271,7 +271,7 @@ impl Running {
     }
 
     /// Reads a lease linearizably.
-    pub(super) async fn read(&self, name: &str) -> Option<Arc<Lease>> {
+    pub(super) async fn read(&self, name: &str) -> Option<LeaseView> {
         self.reads.barrier(TEST_TIMEOUT).await.unwrap();
         self.applied.table.read().get(&LeaseKey::trusted("default", name))
     }
