@@ -129,9 +129,9 @@ fn different_tables_have_different_hashes() {
 #[test]
 fn unknown_formats_are_named() {
     let mut written = bytes(&varied_table().table);
-    written[0] = 10;
+    written[0] = 11;
     let problem = restore(&written).expect_err("unknown format").to_string();
-    assert_eq!(problem, "the snapshot has format 10, but this build reads only formats up to 9: use a newer tenured");
+    assert_eq!(problem, "the snapshot has format 11, but this build reads only formats up to 10: use a newer tenured");
 }
 
 /// Returns the snapshot of a version that did not remember the namespaces of ended requests.
