@@ -10,7 +10,7 @@ use super::{
     outcome::Outcome,
     record::{Hold, Lease},
     time::{LeaseTime, UnixMillis},
-    view::{EventView, LeaseView},
+    view::{LeaseView, View},
 };
 
 /// All results of one entry.
@@ -64,6 +64,17 @@ pub struct Event {
     /// The labels before the change, if the change replaced them. A watch with a selector needs them to report a lease
     /// that no longer matches.
     pub previous_labels: Option<Arc<Labels>>,
+}
+
+/// An event with the standing and the work of its lease.
+pub type EventView = View<Event>;
+
+impl EventView {
+    /// Returns the lease of the event.
+    #[must_use]
+    pub fn lease(&self) -> LeaseView {
+        self.clone().map(|event| event.lease.clone())
+    }
 }
 
 /// The kind of an [`Event`]. The numbers are stored on disk, and are those of `tenure.v1.Event.Type`.

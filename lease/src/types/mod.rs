@@ -26,7 +26,7 @@ pub use command::{
 };
 pub use digest::RequestKey;
 pub use end_reason::EndReason;
-pub use event::{Applied, ClosedHold, Event, EventKind, Notice, NoticeKind};
+pub use event::{Applied, ClosedHold, Event, EventKind, EventView, Notice, NoticeKind};
 pub use key::{InvalidName, Labels, LeaseKey, check_annotations, check_labels, quoted, split_sublease};
 pub use outcome::{Lost, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
 pub(crate) use record::QUARANTINE_PRINCIPAL;
@@ -36,7 +36,7 @@ pub use standing::{SHARED_HOLDER, Standing};
 pub use terms::{MAX_SHARDS, Share, Terms};
 pub use time::{LeaseTime, MAX_AHEAD_MS, UnixMillis};
 pub use totals::{Counts, Totals, Usage};
-pub use view::{EventView, LeaseView, View};
+pub use view::{LeaseView, View};
 pub(crate) use work::RUNNER_MS;
 pub use work::{
     Attempts, Attend, Group, HoldNote, HoldResult, Job, JobAction, JobState, Kind, NextRun, Period, Results, RunId,

@@ -2,7 +2,7 @@
 
 use std::{ops::Deref, sync::Arc};
 
-use super::{event::Event, record::Lease, standing::Standing, work::Work};
+use super::{record::Lease, standing::Standing, work::Work};
 
 /// A lease or an event, and beside it the standing and the work of the lease. It is cheap to clone.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,8 +15,6 @@ pub struct View<T> {
 
 /// A lease with its standing and its work.
 pub type LeaseView = View<Lease>;
-/// An event with the standing and the work of its lease.
-pub type EventView = View<Event>;
 
 impl<T> View<T> {
     pub(crate) fn new(plain: T, standing: Standing, work: Option<Arc<Work>>) -> Self {
@@ -38,14 +36,6 @@ impl<T> View<T> {
     /// Returns something else about the same lease at the same revision.
     pub fn map<U>(self, make: impl FnOnce(Arc<T>) -> Arc<U>) -> View<U> {
         View { plain: make(self.plain), standing: self.standing, work: self.work }
-    }
-}
-
-impl EventView {
-    /// Returns the lease of the event.
-    #[must_use]
-    pub fn lease(&self) -> LeaseView {
-        self.clone().map(|event| event.lease.clone())
     }
 }
 
