@@ -1,4 +1,4 @@
-"""What a death does to each kind of request, on a current cluster and on one of 0.1.5."""
+"""What a death does to each kind of request."""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ def leader_of(replicas, scope):
     listed = attempt(
         "tenure", "get", "-n", "patroni", f"service.{scope}.leader", "-o", "json", env=os.environ | replicas.env
     )
-    return json.loads(listed.stdout).get("holder") if listed.returncode == 0 else None
+    return json.loads(listed.stdout)["status"].get("holder") if listed.returncode == 0 else None
 
 
 @contextmanager
