@@ -22,11 +22,25 @@ use crate::{
     raw::bid::Bid,
     recipes::{
         candidate_health::{CheckFunction, HealthCheck},
-        election_callbacks::Callbacks,
         election_status::{ElectionState, ElectionStatus, RunningWork, StuckLeader, Tracker},
         leader_watch::{Leader, LeaderWatch},
     },
 };
+
+pub(super) type OnNewLeader = Arc<dyn Fn(&Leader) + Send + Sync>;
+
+/// The callbacks of a candidate, which `election_callbacks.rs` calls.
+#[derive(Clone, Default)]
+pub(super) struct Callbacks {
+    pub(super) on_stopped: Option<Arc<dyn Fn() + Send + Sync>>,
+    pub(super) on_new_leader: Option<OnNewLeader>,
+}
+
+impl std::fmt::Debug for Callbacks {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Callbacks")
+    }
+}
 
 const DEFAULT_DURATION: Duration = Duration::from_secs(15);
 /// The factor by which the renew deadline must exceed the retry period, so that one slow renewal does not end the

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: a callback that blocks or panics never ends a candidacy, and delays it only for a bounded time.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use tokio::{
     task::spawn_blocking,
@@ -12,22 +12,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     base::error::Error,
-    recipes::{election::LeaderElection, leader_watch::Leader},
+    recipes::election::{LeaderElection, OnNewLeader},
 };
-
-type OnNewLeader = Arc<dyn Fn(&Leader) + Send + Sync>;
-
-#[derive(Clone, Default)]
-pub(super) struct Callbacks {
-    pub(super) on_stopped: Option<Arc<dyn Fn() + Send + Sync>>,
-    pub(super) on_new_leader: Option<OnNewLeader>,
-}
-
-impl fmt::Debug for Callbacks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Callbacks")
-    }
-}
 
 impl LeaderElection {
     pub(super) async fn call_on_stopped(&self) {
