@@ -210,8 +210,8 @@ async fn holder_whose_very_clocks_jump_gives_up_at_once_and_nobody_is_granted_ea
         other.release().await?;
     }
     // Calls, campaigns and renewals go on after the jump.
-    let leadership = soon(lead(far.election("job").duration(LEASE).build()?)).await??;
-    tokio::time::sleep(2 * LEASE).await;
+    let leadership = soon(lead(far.election("job").duration(3 * LEASE).build()?)).await??;
+    tokio::time::sleep(4 * LEASE).await;
     ensure!(leadership.is_leader(), "{:?}", leadership.lease().lost_reason());
     cluster.passed()
 }
