@@ -129,10 +129,9 @@ tests_of() {
     case $1 in
     abuse | chaos | kube | operations | storage) echo "--test=$1" ;;
     example) echo --test=service ;;
-    stored-data) echo --test=operations ;;
+    stored-data | upgrades) echo --test=operations ;;
     bench) echo --test=benchmark --bin=tenure-bench ;;
     kube-rs) echo --test={kube,chaos} ;;
-    upgrades) echo --test={cli,operations} ;;
     tools | timed) echo --test={cli,cluster,sdk,operations} ;;
     safety-bugs | bugs) echo --test=rules ;;
     model) echo --test=exhaustive ;;
@@ -240,9 +239,9 @@ step_tools() {
 }
 
 step_upgrades() {
-    local name server outcome=0
+    local server outcome=0
     server=$("$optimised/previous-release")
-    for name in cli operations; do built "$name" --ignored ::older_release || outcome=1; done
+    built operations --ignored ::older_release || outcome=1
     timeout 900 sdk-tests/elections.py --tenured "$server" shutdown pause || outcome=1
     return "$outcome"
 }

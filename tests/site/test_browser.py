@@ -120,8 +120,8 @@ def test_each_sdk_has_a_reference(page: Page, language: str) -> None:
 
 def test_the_reference_of_go_has_an_anchor_for_each_method(page: Page) -> None:
     page.goto("api/go.html")
-    page.locator(".md-sidebar--secondary").get_by_role("link", name="Election.Campaign").click()
-    expect(page.locator("#electioncampaign")).to_be_in_viewport()
+    page.locator(".md-sidebar--secondary").get_by_role("link", name="Election.RunUntil").click()
+    expect(page.locator("#electionrununtil")).to_be_in_viewport()
 
 
 @pytest.mark.parametrize("name", ["tenure", "tenured", "grpc-reference", "api/go"])
