@@ -74,8 +74,8 @@ async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> F
                 .hint("--force revokes its holders, and deletes it when they have stopped")
         }
         Ok(Some(lease)) if lease.revoked => {
-            Failed::Refused(format!("{namespace}/{name} is still in use: {}", awaited(&lease)))
-                .hint("--force deletes it anyway, but does not shorten that wait")
+            Failed::Refused(format!("{namespace}/{name} has waiters: {}", awaited(&lease)))
+                .hint("--force deletes it anyway, and denies the waiters")
         }
         Ok(Some(lease)) if lease.state() == State::Held => {
             let left = duration(lease.expires_in.as_ref())

@@ -1,5 +1,5 @@
-//! The delete command. With `force`, it revokes the hold and denies all waiters. The deadline of the hold
-//! outlives the lease, as `core/quarantine.rs` describes.
+//! The delete command. With `force`, it revokes the hold and denies all waiters. A hold that is revoked
+//! already needs no `force`. The deadline of the hold outlives the lease, as `core/quarantine.rs` describes.
 
 use super::put;
 use crate::{
@@ -9,6 +9,7 @@ use crate::{
         holds::{self, Trigger},
         ownership, quarantine, queue,
     },
+    index::slots::HoldKind,
     types::{Delete, EndReason, EventKind, NoticeKind, Outcome, Refusal, WaiterId},
 };
 
@@ -20,7 +21,8 @@ pub(super) fn delete(cx: &mut Context<'_>, delete: &Delete) -> Result<Outcome, R
     if delete.if_renew_revision.is_some_and(|expected| expected != hot.renew_revision) {
         return Err(Refusal::Changed { current: hot.renew_revision });
     }
-    if !delete.force && !cx.store.is_idle(slot) {
+    let is_given_up = hot.kind == HoldKind::Revoked && cx.store.waiters(slot).next().is_none();
+    if !delete.force && !cx.store.is_idle(slot) && !is_given_up {
         return Err(Refusal::InUse { until: hot.held.then(|| hot.shown_deadline(cx.store.clock)) });
     }
     ownership::check_not_placeholder(cx.store, slot, hot.token)?;

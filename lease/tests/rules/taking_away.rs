@@ -141,6 +141,20 @@ fn revocation_is_one_update_and_its_end_is_revoked() {
 }
 
 #[test]
+fn revoked_lease_is_deleted_without_force_and_keeps_its_deadline() {
+    let (mut fixture, token) = held();
+    fixture.one(0, revoke("a", token));
+    assert!(matches!(fixture.one(0, delete("a", false)), Outcome::Deleted { .. }));
+    assert_held_by_another(&fixture.one(3000, declare("next")));
+    fixture.grant(3001, "a", "next");
+
+    let (mut fixture, token) = held();
+    fixture.one(0, revoke("a", token));
+    fixture.acquire(0, super::fixture::waiting("a", "waiter", "second", 60_000, 1));
+    assert!(matches!(fixture.one(0, delete("a", false)), Outcome::Refused(Refusal::InUse { .. })));
+}
+
+#[test]
 fn only_the_owner_releases_the_hold_of_a_deleted_lease() {
     let by = |user: &str| Sender { principal: Some(user.into()), ..Sender::default() };
     let mut fixture = Fixture::of_version(12);

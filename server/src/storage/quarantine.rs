@@ -6,6 +6,8 @@ use tenure_proto::peer::v1::{BackupHead, Founding, MemberNode};
 
 /// The longest quarantine that needs no decision of the operator.
 const MAX_UNASKED_MS: u32 = 60_000;
+/// The duration to assume if a state has seen no grant at all. It is the default of the SDKs and the CLI.
+const DEFAULT_DURATION_MS: u32 = 15_000;
 const MAX_DAYS: u32 = 49;
 
 /// The length of a quarantine.
@@ -32,7 +34,9 @@ pub struct Undecided(u32);
 impl Quarantine {
     /// Returns the operator's choice, or the longest duration if that is short enough to need none.
     pub(crate) fn decide(chosen: Option<Self>, longest_ms: u32) -> Result<Self, Undecided> {
-        chosen.or((longest_ms <= MAX_UNASKED_MS).then_some(Self::Millis(longest_ms))).ok_or(Undecided(longest_ms))
+        chosen
+            .or((longest_ms <= MAX_UNASKED_MS).then_some(Self::Millis(Self::Full.millis(longest_ms))))
+            .ok_or(Undecided(longest_ms))
     }
 
     /// Returns the choice in a prepared directory. Releases up to 0.1.6 stored only whether there is a quarantine.
@@ -52,6 +56,7 @@ impl Quarantine {
 
     pub(crate) fn millis(self, longest_ms: u32) -> u32 {
         match self {
+            Self::Full if longest_ms == 0 => DEFAULT_DURATION_MS,
             Self::Full => longest_ms,
             Self::Millis(ms) => ms,
         }
@@ -104,6 +109,12 @@ mod tests {
         for chosen in [Full, Millis(0), Millis(900_000)] {
             assert_eq!(Quarantine::decide(Some(chosen), 600_000), Ok(chosen));
         }
+    }
+
+    #[test]
+    fn state_without_any_grant_waits_for_the_default_duration() {
+        assert_eq!(Quarantine::decide(None, 0), Ok(Millis(15_000)));
+        assert_eq!((Full.millis(0), Full.millis(2_000), Millis(0).millis(0)), (15_000, 2_000, 0));
     }
 
     #[test]

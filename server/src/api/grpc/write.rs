@@ -4,7 +4,7 @@ use std::{mem::take, time::Duration};
 
 use tenure_lease::{Refusal, quoted};
 use tenure_proto::{
-    peer::v1::{Key, Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
+    peer::v1::{Key, Outcome, ReleasedOutcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
     v1,
 };
 use tonic::{Request, Status};
@@ -47,6 +47,15 @@ async fn token_or_present(service: &Service, token: u64, key: &Option<Key>, time
     Ok(lease.filter(|lease| lease.holder.is_some()).map_or(0, |lease| lease.token))
 }
 
+/// Returns the token that a revocation or a yield has hit, or 0. `named` is that of the request, and `sent` that of the
+/// command. The table cannot compare the tokens of two copies, because it does not know which of them were looked up.
+fn token_hit(answer: &ReleasedOutcome, named: u64, sent: u64, lease: &str) -> Result<u64, Status> {
+    match interrupted_token(answer, sent) {
+        hit if hit == 0 || named == 0 || hit == named => Ok(hit),
+        _ => Err(status::refusal_status(Refusal::RequestMismatch, lease)),
+    }
+}
+
 pub(in crate::api) async fn release(
     service: &Service,
     mut request: Request<v1::ReleaseRequest>,
@@ -80,13 +89,14 @@ pub(in crate::api) async fn revoke(
 ) -> Result<v1::RevokeResponse, Status> {
     let request_id = take(&mut request.get_mut().request_id);
     let ChangeCall { mut command, by, timeout } = service.begin_change(request, validate::revoke)?;
-    command.token = token_or_present(service, command.token, &command.key, timeout).await?;
+    let named = command.token;
+    command.token = token_or_present(service, named, &command.key, timeout).await?;
     let (token, lease) = (command.token, lease_name(command.key.as_ref()));
     let change = Change::once(CommandKind::Revoke(command), request_id);
     match ended_by_others(service.change(&by, change, timeout).await, &lease)? {
         OutcomeKind::Released(answer) => Ok(v1::RevokeResponse {
             header: service.header_showing(answer.lease.as_ref()),
-            revoked_token: interrupted_token(&answer, token),
+            revoked_token: token_hit(&answer, named, token, &lease)?,
             lease: answer.lease,
         }),
         _ => Err(status::unknown_answer()),
@@ -99,13 +109,14 @@ pub(in crate::api) async fn request_yield(
 ) -> Result<v1::YieldResponse, Status> {
     let request_id = take(&mut request.get_mut().request_id);
     let ChangeCall { mut command, by, timeout } = service.begin_change(request, validate::ask_to_yield)?;
-    command.token = token_or_present(service, command.token, &command.key, timeout).await?;
+    let named = command.token;
+    command.token = token_or_present(service, named, &command.key, timeout).await?;
     let (token, successor, lease) = (command.token, command.successor.clone(), lease_name(command.key.as_ref()));
     let change = Change::once(CommandKind::Yield(command), request_id);
     match ended_by_others(service.change(&by, change, timeout).await, &lease)? {
         OutcomeKind::Released(answer) => Ok(v1::YieldResponse {
             header: service.header_showing(answer.lease.as_ref()),
-            yielding_token: interrupted_token(&answer, token),
+            yielding_token: token_hit(&answer, named, token, &lease)?,
             lease: answer.lease,
         }),
         OutcomeKind::Denied(shard) if shard.shards != 0 => {

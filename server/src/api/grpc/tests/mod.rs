@@ -190,6 +190,26 @@ pub(crate) async fn within<T>(work: impl Future<Output = T>) -> T {
 }
 
 #[tokio::test]
+async fn revocation_that_reuses_an_id_for_another_token_is_rejected() {
+    within(async {
+        let mut replica = Replica::start().await;
+        let revoke =
+            |token| v1::RevokeRequest { name: "db".into(), token, request_id: "id".into(), ..Default::default() };
+        let first = replica.hold("db", "a").await.token;
+        replica.leases.revoke(revoke(first)).await.unwrap();
+        replica.release("db", first).await;
+        let second = replica.hold("db", "b").await.token;
+        assert_eq!(reason(&replica.leases.revoke(revoke(second)).await.unwrap_err()), "REQUEST_ID_REUSED");
+        for copy in [first, 0] {
+            assert_eq!(replica.leases.revoke(revoke(copy)).await.unwrap().into_inner().revoked_token, first);
+        }
+        assert!(!replica.get("db").await.revoked);
+        replica.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn lease_is_held_released_and_deleted() {
     within(async {
         let mut replica = Replica::start().await;
