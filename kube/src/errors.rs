@@ -210,6 +210,11 @@ pub(crate) fn contended(name: &str) -> Failure {
     retried(429, Reason::TooManyRequests, message, RETRY_AFTER)
 }
 
+/// Turns a failure into one after which client-go waits for this long, and sends the request again.
+pub(crate) fn too_early(failure: Failure, left_ms: u64) -> Failure {
+    retried(429, Reason::TooManyRequests, failure.message, Duration::from_millis(left_ms))
+}
+
 fn retried(code: u16, reason: Reason, message: impl Into<String>, after: Duration) -> Failure {
     let seconds = u32::try_from(after.as_millis().div_ceil(1000)).unwrap_or(u32::MAX).max(1);
     Failure { retry_after_seconds: Some(seconds), ..Failure::new(code, reason, message) }

@@ -315,7 +315,8 @@ impl<S: Store> Write<'_, S> {
             }
             let Some(change) = change else { return self.without_effect(next?) };
             let Some(outcome) = self.send(change).await? else { return self.without_effect(next?) };
-            let warning = next?.warning;
+            let Plan { step, warning } = next?;
+            let is_coordinated = matches!(&step, Step::Replace { after, .. } if after["spec"]["strategy"].is_string());
             let written = |effect, lease| Ok(Written { effect, state: State::Real(lease_of(lease)), warning });
             match outcome {
                 Outcome::Put { lease } if read.lease.is_none() => return written(Effect::Created, lease),
@@ -334,7 +335,10 @@ impl<S: Store> Write<'_, S> {
                     store.caught_up(Freshness::AtLeast(current)).await?;
                 }
                 Outcome::Refused(Refusal::HeldByAnother { holder, left_ms, .. }) => {
-                    return Err(waits::held(self.key, read.lease.as_deref(), &holder, left_ms));
+                    let failure = waits::held(self.key, read.lease.as_deref(), &holder, left_ms);
+                    // After a conflict, the coordinator of an election would not try again to create its lease.
+                    let must_retry = is_coordinated && read.lease.is_none();
+                    return Err(if must_retry { errors::too_early(failure, left_ms) } else { failure });
                 }
                 Outcome::Refused(refusal) => return Err(errors::refused(&refusal, &self.key.name)),
                 other => return Err(errors::unexpected(&other)),

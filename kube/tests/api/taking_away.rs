@@ -110,6 +110,22 @@ async fn name_of_a_deleted_holder_of_another_api_acquires_nothing() {
 }
 
 #[tokio::test]
+async fn coordinator_is_told_to_retry_the_creation_of_a_deleted_lease() {
+    let client = led_by_a().await;
+    client.expect(200, "DELETE leases/job", "").await;
+    let create = async || {
+        let (strategy, now) = ("OldestEmulationVersion", client.time());
+        let record =
+            json!({ "holderIdentity": "b", "leaseDurationSeconds": 5, "renewTime": now, "strategy": strategy });
+        client.rewrite(KUBECTL, |spec| *spec = record).await
+    };
+    let early = create().await;
+    assert_eq!((early.code, &early.json()["details"]["retryAfterSeconds"]), (429, &json!(DURATION.as_secs())));
+    client.table.advance(DURATION + MOMENT);
+    assert_eq!(create().await.code, 201);
+}
+
+#[tokio::test]
 async fn deleted_identity_is_free_at_once() {
     let server = "apiserver-07a5ea9b9b072c4a5f3d1c3702";
     let labels = json!({ "apiserver.kubernetes.io/identity": "kube-apiserver", "kubernetes.io/hostname": "control" });
