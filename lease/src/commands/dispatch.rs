@@ -1,6 +1,6 @@
 //! Routes each command to the function that applies it.
 
-use super::{abandon, copies::apply_once, delete, holder_data, jobs, put, replace, semaphores, shards, yields};
+use super::{abandon, copies::apply_once, delete, holder_data, jobs, put, replace, result, semaphores, shards, yields};
 use crate::{
     core::{
         acquire::{self, Admission},
@@ -37,6 +37,7 @@ pub(crate) const fn runs_before_timers(command: &Command) -> bool {
         | Command::Delete(_)
         | Command::SetData(_)
         | Command::Report
+        | Command::SetResult { .. }
         | Command::SetLimits { .. }
         | Command::Bootstrap { .. } => false,
     }
@@ -87,6 +88,7 @@ pub(crate) fn run(cx: &mut Context<'_>, command: &Command) -> Result<Outcome, Re
         Command::Replace(request) => replace::replace(cx, request),
         Command::Delete(request) => apply_once(cx, command, &request.key, |cx| delete::delete(cx, request)),
         Command::Report => Ok(Outcome::Done),
+        Command::SetResult { key, token, result } => Ok(result::set(cx, key, *token, result)),
 
         // Jobs.
         Command::AcquireRun(request) => {

@@ -8,6 +8,7 @@ mod holder_data;
 mod jobs;
 mod put;
 mod replace;
+mod result;
 mod semaphores;
 mod shards;
 mod yields;

@@ -15,7 +15,8 @@ use crate::{
     },
     store::Store,
     types::{
-        EndReason, HoldResult, LeaseKey, NoticeKind, Outcome, Refusal, Release, ReleaseBy, ReleaseOutcome, WaiterId,
+        EndReason, HoldResult, LeaseKey, LeaseTime, NoticeKind, Outcome, Refusal, Release, ReleaseBy, ReleaseOutcome,
+        WaiterId,
         digest::{ANY_FINGERPRINT, RequestKey},
     },
 };
@@ -51,13 +52,7 @@ pub(crate) fn release(
 fn release_token(cx: &mut Context<'_>, key: &LeaseKey, token: u64, options: ReleaseOptions<'_>) -> ReleaseOutcome {
     let Some(slot) = slot_with_newest_token(cx.store, key, token) else {
         // A retry is recognised even if the lease has another holder by now, or was deleted.
-        return match cx.store.end_reason(token) {
-            Some(EndReason::Released) => ReleaseOutcome::AlreadyReleased,
-            Some(EndReason::Revoked) if cx.store.writes.get(RequestKey::of_token(token)).is_some() => {
-                ReleaseOutcome::AlreadyReleased
-            }
-            _ => ReleaseOutcome::NotHolder,
-        };
+        return time_of_release(cx.store, token).map_or(ReleaseOutcome::NotHolder, |_| ReleaseOutcome::AlreadyReleased);
     };
     if !ownership::may_use(cx.store, slot, cx.principal()) {
         return ReleaseOutcome::NotHolder;
@@ -101,6 +96,16 @@ pub(crate) fn release_deleted(
 fn remember_release(store: &mut Store, token: u64) {
     let (request, result) = (RequestKey::of_token(token), WriteResult::Interrupted(token));
     store.writes.remember(Write { request, fingerprint: ANY_FINGERPRINT, at: store.clock, result });
+}
+
+/// Returns when a token was released, if that is remembered.
+pub(crate) fn time_of_release(store: &Store, token: u64) -> Option<LeaseTime> {
+    let ended = store.ended.by_token(token)?;
+    match ended.reason {
+        EndReason::Released => Some(ended.ended_at),
+        EndReason::Revoked => store.writes.get(RequestKey::of_token(token)).map(|release| release.at),
+        _ => None,
+    }
 }
 
 /// Returns the lease `key` if its newest hold, live or not, has this token.

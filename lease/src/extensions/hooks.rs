@@ -85,18 +85,19 @@ impl Extensions {
 
 /// The end of a hold, and of a lease.
 impl Extensions {
-    /// The holder reports the result of its work.
+    /// The holder reports the result of its work. Returns whether it is the first of the hold.
     pub(crate) fn result_reported(
         &mut self,
         store: &mut Store,
         slot: Slot,
         result: &Arc<HoldResult>,
         wall: UnixMillis,
-    ) {
+    ) -> bool {
         let is_first = self.record_result(store, slot, result.clone(), wall);
         if is_first && result.failed {
             self.jobs.edit(store, slot, wall).fail_attempt();
         }
+        is_first
     }
 
     /// A hold is about to end.

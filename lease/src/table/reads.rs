@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::state::LeaseTable;
 use crate::{
-    core::{ownership, renew, yields},
+    core::{ownership, release, renew, yields},
     index::{
         past::PastHold,
         queue::{Presence, Waiter},
@@ -15,7 +15,7 @@ use crate::{
     shards,
     types::{
         Counts, EventView, Hold, HoldFacts, HoldNote, LeaseKey, LeaseTime, LeaseView, Limits, Lost, QueuePlace,
-        RequestKey, Scope, Selector, SessionId, Totals, Usage, WaiterId,
+        RequestKey, Scope, Selector, SessionId, Totals, Usage, WaiterId, digest::NamespaceKey,
     },
 };
 
@@ -173,6 +173,18 @@ impl LeaseTable {
     #[must_use]
     pub fn lost(&self, token: u64, key: Option<&LeaseKey>, principal: Option<&Arc<str>>) -> Option<Lost> {
         renew::loss(&self.store, token, key, principal)
+    }
+
+    /// Returns the milliseconds of lease clock since a token was released, if that is remembered.
+    #[must_use]
+    pub fn released_ago_ms(&self, token: u64) -> Option<u64> {
+        release::time_of_release(&self.store, token).map(|at| self.store.clock.remaining_at(at))
+    }
+
+    /// Tells whether a request has ended without a grant.
+    #[must_use]
+    pub fn has_ended_ungranted(&self, namespace: &str, request: RequestKey) -> bool {
+        self.store.ended.by_request(NamespaceKey::of(namespace), request).is_some_and(|ended| ended.token == 0)
     }
 
     /// Returns the lease that a token holds now.

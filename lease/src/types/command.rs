@@ -129,6 +129,15 @@ pub enum Command {
     SetData(Box<SetData>),
     /// A holder's report, which only the server's history reads.
     Report,
+    /// Records the result of a hold that is left to expire. It is ignored if a renewal by the same sender would be lost.
+    SetResult {
+        /// The lease.
+        key: Box<LeaseKey>,
+        /// The fencing token of the hold.
+        token: u64,
+        /// The result, which counts only if it is the first of the hold.
+        result: Arc<HoldResult>,
+    },
     /// Changes the limits. Leases and waiters beyond a lower limit stay, and new ones are refused.
     SetLimits {
         /// The new [`Limits::leases_per_namespace`]. `None` keeps the present one.

@@ -122,6 +122,22 @@ fn lease_counts_its_failures_in_a_row_and_keeps_the_result_of_each_hold() {
 }
 
 #[test]
+fn failure_of_a_hold_that_is_left_to_expire_counts_at_once_and_only_once() {
+    let mut cron = Cron::of_version(12);
+    let failure = |token| Command::SetResult { key: Box::new(key("a")), token, result: result(true).unwrap() };
+    let token = cron.begin(10, Some(10));
+    cron.send(10, failure(token + 1));
+    assert_eq!(cron.failures(), 0, "another token has no result");
+    cron.send(10, failure(token));
+    cron.send(10, failure(token));
+    assert_eq!((cron.failures(), cron.states(10)), (1, vec![Failing, Running]));
+    let retry = cron.begin(100, Some(10));
+    cron.send(100, failure(token));
+    assert_eq!((cron.failures(), cron.0.table.hold_note(&key("a"), token).result), (1, result(true)));
+    assert_eq!(cron.0.table.hold_note(&key("a"), retry).result, None);
+}
+
+#[test]
 fn job_is_failing_from_a_failed_or_expired_run_until_a_run_succeeds() {
     let mut cron = Cron::new();
     cron.begin(10, Some(10));

@@ -9,7 +9,7 @@ pub struct Entry {
     /// numbered request ids are told from others, in entries of any format. Format 8 adds results, UpdateJob and
     /// follows_job, and changes rules in the same way. So do format 9, which adds to UpdateJob, and format 10.
     /// Format 11 adds Abandon. It also adds Report, Release.report and Command.client_address, which only the history reads.
-    /// Format 12 adds Command.request_id and Revoke.waits, and changes rules.
+    /// Format 12 adds Command.request_id, Revoke.waits and Report.result, and changes rules.
     /// This build writes format 11, unless the entry needs a later one. Entries of format 1 are applied by the rules of
     /// the first release. From 6 on, the lease table remembers the newest format that an entry had. A Bootstrap has the
     /// newest format of the build that wrote it.
@@ -207,7 +207,7 @@ pub mod abandon {
         pub request_id: ::prost::alloc::string::String,
     }
 }
-/// Adds a holder's report to the history, and leaves the lease table unchanged.
+/// Adds a holder's report to the history. Only its result changes the lease table.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Report {
     /// The lease.
@@ -221,6 +221,9 @@ pub struct Report {
     pub report: ::core::option::Option<
         ::prost::alloc::boxed::Box<super::super::v1::HolderReport>,
     >,
+    /// The result of the work. Only entries of format 12 and later have it.
+    #[prost(message, optional, tag = "4")]
+    pub result: ::core::option::Option<super::super::v1::HoldResult>,
 }
 /// Sets a time after which a hold is not renewed any more.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -662,6 +662,11 @@ pub struct ReleaseResponse {
     /// The lease after the release. Unset if there is no such lease.
     #[prost(message, optional, tag = "3")]
     pub lease: ::core::option::Option<Lease>,
+    /// With ALREADY_RELEASED for a token: how long ago it was released. Unset if it ended in another way, such as an
+    /// expiry. If this is no longer than your call has taken, a retry or a proxy's copy of the call released the token.
+    /// Otherwise, and with NOT_HOLDER, you had lost the lease before you released it.
+    #[prost(message, optional, tag = "4")]
+    pub released_ago: ::core::option::Option<::prost_types::Duration>,
 }
 /// Nested message and enum types in `ReleaseResponse`.
 pub mod release_response {
@@ -753,6 +758,9 @@ pub struct AbandonResponse {
     /// One outcome per item, in order, as for a release by request_id. RELEASED means that this call ended the request.
     #[prost(enumeration = "release_response::Outcome", repeated, tag = "2")]
     pub outcomes: ::prost::alloc::vec::Vec<i32>,
+    /// One value per item, in order: true if the request had never been granted the lease. Empty if that is unknown.
+    #[prost(bool, repeated, tag = "3")]
+    pub never_granted: ::prost::alloc::vec::Vec<bool>,
 }
 /// Removes a holder without its cooperation.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1392,6 +1400,9 @@ pub struct ReportRequest {
     /// Required. Only the first report of an ownership period is stored.
     #[prost(message, optional, tag = "4")]
     pub report: ::core::option::Option<HolderReport>,
+    /// The result of the work, as in a release. It is ignored unless the token still holds the lease.
+    #[prost(message, optional, tag = "5")]
+    pub result: ::core::option::Option<HoldResult>,
 }
 /// Confirms that a report was received.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2623,8 +2634,9 @@ pub mod lease_service_client {
                 .insert(GrpcMethod::new("tenure.v1.LeaseService", "Put"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a lease. Fails if the lease has a holder or waiters, unless force is set. If you delete a paused job and
-        /// one of its runners registers it again, the job stays paused. Safe to retry with the same request_id.
+        /// Deletes a lease. Fails if the lease has waiters, or a holder that is not revoked, unless force is set. If you delete
+        /// a paused job and one of its runners registers it again, the job stays paused. Safe to retry with the same
+        /// request_id.
         pub async fn delete(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
@@ -2647,8 +2659,8 @@ pub mod lease_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Adds a holder's report to the history without releasing the lease, for a holder that lets its lease expire. It
-        /// changes nothing else. A report is ignored if its token is unknown or belongs to another user. Requires the acquire
-        /// permission. Safe to retry.
+        /// can also record the result of the work. A report is ignored if its token is unknown or belongs to another user.
+        /// Requires the acquire permission. Safe to retry.
         pub async fn report(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportRequest>,
@@ -2864,15 +2876,16 @@ pub mod lease_service_server {
             &self,
             request: tonic::Request<super::PutRequest>,
         ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status>;
-        /// Deletes a lease. Fails if the lease has a holder or waiters, unless force is set. If you delete a paused job and
-        /// one of its runners registers it again, the job stays paused. Safe to retry with the same request_id.
+        /// Deletes a lease. Fails if the lease has waiters, or a holder that is not revoked, unless force is set. If you delete
+        /// a paused job and one of its runners registers it again, the job stays paused. Safe to retry with the same
+        /// request_id.
         async fn delete(
             &self,
             request: tonic::Request<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
         /// Adds a holder's report to the history without releasing the lease, for a holder that lets its lease expire. It
-        /// changes nothing else. A report is ignored if its token is unknown or belongs to another user. Requires the acquire
-        /// permission. Safe to retry.
+        /// can also record the result of the work. A report is ignored if its token is unknown or belongs to another user.
+        /// Requires the acquire permission. Safe to retry.
         async fn report(
             &self,
             request: tonic::Request<super::ReportRequest>,

@@ -189,7 +189,7 @@ pub fn revoked(answer: &v1::RevokeResponse) -> Outcome {
 #[must_use]
 pub fn abandoned(answer: &v1::AbandonResponse, at: usize) -> Outcome {
     let outcome = answer.outcomes.get(at).copied().unwrap_or_default();
-    released(&v1::ReleaseResponse { header: answer.header.clone(), outcome, lease: None })
+    released(&v1::ReleaseResponse { header: answer.header.clone(), outcome, ..Default::default() })
 }
 
 /// Returns what a completion says that has failed with this error, or with none.

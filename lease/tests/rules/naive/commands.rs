@@ -48,7 +48,11 @@ impl NaiveTable {
                 OutcomeSummary::Done
             }
             Command::Bootstrap { .. } => OutcomeSummary::Done,
-            Command::Abandon(_) | Command::AcquireRun(_) | Command::UpdateJob(_) | Command::Report => {
+            Command::Abandon(_)
+            | Command::AcquireRun(_)
+            | Command::UpdateJob(_)
+            | Command::Report
+            | Command::SetResult { .. } => {
                 panic!("the naive table does not know {command:?}")
             }
         }

@@ -1,5 +1,6 @@
 //! `Abandon`: ends the requests of a process that has died.
 
+use tenure_lease::RequestKey;
 use tenure_proto::{
     peer::v1::{self as peer, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
     v1,
@@ -29,14 +30,26 @@ pub(super) async fn abandon(
     let Call { request, timeout, router, permissions, .. } = service.begin(request)?;
     let command = validate::abandon(request)?;
     if command.items.is_empty() {
-        return Ok(v1::AbandonResponse { header: service.header(), outcomes: Vec::new() });
+        return Ok(v1::AbandonResponse { header: service.header(), ..Default::default() });
     }
     let keys: Vec<peer::Key> = command.items.iter().filter_map(|item| item.key.clone()).collect();
     let needs: Vec<Need<'_>> = keys.iter().map(|key| of_lease(Verb::Acquire, &key.namespace, &key.name)).collect();
+    let principal = permissions.principal().map(|principal| &principal.name);
+    let key_of = |item: &peer::abandon::Item| {
+        let key = validate::trusted(item.key.clone().unwrap_or_default());
+        (RequestKey::of(&key, &item.holder, &item.request_id, principal), key.namespace)
+    };
+    let requests: Vec<_> = command.items.iter().map(key_of).collect();
     let by = Author { permissions, router, caller: None };
     let change = Change { needs: &needs, ..CommandKind::Abandon(command).into() };
-    match accepted(service.change(&by, change, timeout).await, "")? {
-        OutcomeKind::Abandoned(abandoned) => Ok(v1::AbandonResponse { header: service.header(), ..abandoned }),
-        _ => Err(status::unknown_answer()),
+    let OutcomeKind::Abandoned(mut abandoned) = accepted(service.change(&by, change, timeout).await, "")? else {
+        return Err(status::unknown_answer());
+    };
+    // The leases are handed over already, so this read delays nobody.
+    if service.parts.reads.barrier(timeout).await.is_ok() {
+        let table = service.parts.applied_state.table.read();
+        abandoned.never_granted =
+            requests.iter().map(|(request, namespace)| table.has_ended_ungranted(namespace, *request)).collect();
     }
+    Ok(v1::AbandonResponse { header: service.header(), ..abandoned })
 }

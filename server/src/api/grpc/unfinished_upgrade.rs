@@ -34,6 +34,7 @@ pub(super) fn adapt(command: &mut Command, table: &LeaseTable) -> Result<(), Sub
                     Some(Kind::Yield(peer::Yield { key, token, drain_ms: Some(0), successor: String::new() }));
             }
         }
+        Some(Kind::Report(report)) => report.result = None,
         Some(Kind::Delete(delete)) if delete.force => match lease_of(&delete.key) {
             Some(lease) if protects_work(&lease) => {
                 let obstacle = "the cluster's upgrade is not finished: revoke the lease and delete it when it is free, \

@@ -139,7 +139,8 @@ pub(super) fn abandon(request: v1::AbandonRequest) -> Result<peer::Abandon, Stat
 pub(super) fn report(request: v1::ReportRequest) -> Result<peer::Report, Status> {
     let mut violations = Violations::default();
     let key = Some(fields::key(request.namespace, request.name));
-    let command = peer::Report { key, token: request.token, report: request.report.and_then(reports::bounded) };
+    let (report, result) = (request.report.and_then(reports::bounded), request.result.map(shortened));
+    let command = peer::Report { key, token: request.token, report, result };
     rules::report(&mut violations, &command);
     violations.into_result(command)
 }

@@ -13,7 +13,7 @@ use tonic_types::FieldViolation;
 use super::{
     Change, NoOutcome, Service, call::ChangeCall, change::interrupted_token, lease_name, reports, status, validate,
 };
-use crate::storage::wire::outcome::refusal_from_wire;
+use crate::storage::wire::{outcome::refusal_from_wire, public::duration_to_wire};
 
 /// Returns the outcome of a change, or the error if it has none or was refused. The text names the lease as `lease`
 /// does.
@@ -62,15 +62,17 @@ pub(in crate::api) async fn release(
 ) -> Result<v1::ReleaseResponse, Status> {
     request.get_mut().report = request.get_mut().report.take().or_else(|| reports::from_header(request.metadata()));
     let ChangeCall { command, by, timeout } = service.begin_change(request, validate::release)?;
-    let lease = lease_name(command.key.as_ref());
-    match accepted(service.change(&by, CommandKind::Release(command).into(), timeout).await, &lease)? {
-        OutcomeKind::Released(released) => Ok(v1::ReleaseResponse {
-            header: service.header_showing(released.lease.as_ref()),
-            outcome: released.outcome,
-            lease: released.lease,
-        }),
-        _ => Err(status::unknown_answer()),
+    let (token, lease) = (command.token, lease_name(command.key.as_ref()));
+    let outcome = accepted(service.change(&by, CommandKind::Release(command).into(), timeout).await, &lease)?;
+    let OutcomeKind::Released(released) = outcome else { return Err(status::unknown_answer()) };
+    let mut released_ago = None;
+    if token != 0 && released.outcome() == v1::release_response::Outcome::AlreadyReleased {
+        // This replica may not have applied the first release yet.
+        service.parts.reads.barrier(timeout).await.map_err(|error| status::read(&error))?;
+        released_ago = service.parts.applied_state.table.read().released_ago_ms(token).map(duration_to_wire);
     }
+    let header = service.header_showing(released.lease.as_ref());
+    Ok(v1::ReleaseResponse { header, outcome: released.outcome, lease: released.lease, released_ago })
 }
 
 pub(super) async fn report(

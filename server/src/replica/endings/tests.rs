@@ -147,7 +147,7 @@ fn a_report_without_a_release_waits_for_the_expiry() {
     let token = fixture.elect("user:a");
     let report = |cause: Reported| {
         let report = v1::HolderReport { cause: cause.into(), ..Default::default() };
-        Kind::Report(peer::Report { key: key(), token, report: Some(Box::new(report)) })
+        Kind::Report(peer::Report { key: key(), token, report: Some(Box::new(report)), result: None })
     };
     fixture.apply([by("user:b", report(Reported::Shutdown)), by("user:a", report(Reported::Failed))]);
     assert_eq!((fixture.table.revision(), fixture.table.totals().held), (token, 1), "a report changes no lease");

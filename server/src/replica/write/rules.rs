@@ -283,6 +283,7 @@ pub(crate) fn report(violations: &mut Violations, command: &peer::Report) {
     if command.token == 0 {
         violations.add("token", "token is required: it is the fencing token of the grant that the report is about");
     }
+    violations.result(command.result.as_ref());
     match &command.report {
         Some(report) => violations.at_most("report.message", report.message.len(), MAX_RESULT_MESSAGE),
         None => violations.add("report", "report is required, with a cause such as FAILED"),

@@ -226,6 +226,9 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             holder_data: Arc::from(&set.holder_data[..]),
             sequence: set.sequence,
         })),
+        Kind::Report(peer::Report { key: lease, token, result: Some(result), .. }) => {
+            Command::SetResult { key: Box::new(key(lease)?), token, result: result_from_wire(result) }
+        }
         Kind::Report(_) => Command::Report,
         Kind::Abandon(it) => Command::Abandon(it.items.into_iter().map(abandoned_from_wire).collect::<Result<_, _>>()?),
         Kind::SetLimits(limits) => Command::SetLimits {

@@ -101,6 +101,7 @@ fn format_of(command: &Command) -> u32 {
         // A new cluster has no earlier version to go back to.
         Some(Kind::Bootstrap(_)) => VERSION,
         Some(Kind::Revoke(it)) if it.waits => WITH_WAITING,
+        Some(Kind::Report(it)) if it.result.is_some() => WITH_WAITING,
         _ if !command.request_id.is_empty() => WITH_WAITING,
         _ => OLDEST_SERVED,
     }

@@ -61,6 +61,7 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
         Outcome::Abandoned(outcomes) => Kind::Abandoned(v1::AbandonResponse {
             header: None,
             outcomes: outcomes.into_iter().map(|outcome| release_to_wire(outcome).into()).collect(),
+            never_granted: Vec::new(),
         }),
         Outcome::Put { lease } | Outcome::Completed { lease } => Kind::Put(lease_to_wire(&lease, None)),
         Outcome::Deleted { lease } => Kind::Deleted(lease_to_wire(&lease, Some(now))),

@@ -47,7 +47,7 @@ impl Remark {
         let key_of = |key: &peer::Key| LeaseKey::trusted(key.namespace.as_str(), key.name.as_str());
         match command.kind.as_mut()? {
             Kind::Release(peer::Release { key, token, report, .. })
-            | Kind::Report(peer::Report { key, token, report }) => {
+            | Kind::Report(peer::Report { key, token, report, .. }) => {
                 let report = *report.take()?;
                 Some(Self::Report(Report { key: key_of(key.as_ref()?), token: *token, principal: principal(), report }))
             }

@@ -44,6 +44,7 @@ pub(crate) fn command_to_wire(command: &Command) -> Option<peer::Command> {
         | Command::Yield(_)
         | Command::Complete(_)
         | Command::Report
+        | Command::SetResult { .. }
         | Command::Revoke(_)
         | Command::SetData(_)
         | Command::Put(_)

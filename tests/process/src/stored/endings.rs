@@ -42,6 +42,7 @@ async fn reports(api: &Api, namespace: &str) -> anyhow::Result<()> {
         name: "expired".into(),
         token: api.get(namespace, "expired").await?.token,
         report: Some(report(Cause::Paused)),
+        result: None,
     };
     api.lease.clone().report(late).await?;
     Ok(())

@@ -119,8 +119,13 @@ async fn expiries_are_counted_once_logged_at_a_limited_rate_and_survive_a_crash(
     says(&tenure(&cluster, "history -n nodes --since 5m", 0).await?, "all holders stopped renewing")?;
     says(&tenure(&cluster, "why node-0", 0).await?, "never reported back")?;
 
-    let late =
-        v1::ReportRequest { namespace: "nodes".into(), name: "node-0".into(), token, report: report(Reported::Paused) };
+    let late = v1::ReportRequest {
+        namespace: "nodes".into(),
+        name: "node-0".into(),
+        token,
+        report: report(Reported::Paused),
+        result: None,
+    };
     api.lease.clone().report(late).await?;
     cluster.settled().await?;
     let lines = times_logged(&cluster, "lease expired")?;
