@@ -23,18 +23,19 @@ from cluster import BIN_DIR, CALM, Cluster  # noqa: E402
 from election_matrix import test_checker  # noqa: E402
 from election_matrix.apps import Client, Election  # noqa: E402
 from election_matrix.checker import Rule, check  # noqa: E402
-from election_matrix.clients import ROOT, RUST_APP, SDKS, build_sdk  # noqa: E402
+from election_matrix.clients import ROOT, RUST_APP, SDKS, Program, build, build_sdk  # noqa: E402
 from election_matrix.guard import Guard  # noqa: E402
 from election_matrix.scenarios import SCENARIOS  # noqa: E402
 from waiting import WaitedInVain  # noqa: E402
 
 ERROR_LINES = 12
+CLIENTS = (*SDKS, "exec")
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=f"default: all of {', '.join(SCENARIOS)}")
-    parser.add_argument("--sdk", action="append", choices=SDKS, help="may be repeated; default: all")
+    parser.add_argument("--sdk", action="append", choices=CLIENTS, help="may be repeated; default: all")
     parser.add_argument("--checkout", type=Path, metavar="DIR", help="take the SDKs from another checkout")
     parser.add_argument("--jobs", type=int, default=12, help="the number of elections at a time; default: 12")
     parser.add_argument("--guard", action="store_true", help="run every application with a real tenure guard")
@@ -50,11 +51,11 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"--checkout {args.checkout} has no folder sdk; name the root of a checkout")
     if args.checkout and "rust" in (args.sdk or []):
         parser.error("cargo builds the Rust application, so --checkout cannot choose its SDK; leave out --sdk rust")
-    args.sdk = list(dict.fromkeys(args.sdk or (sdk for sdk in SDKS if sdk != "rust" or not args.checkout)))
+    args.sdk = list(dict.fromkeys(args.sdk or ([it for it in SDKS if it != "rust"] if args.checkout else CLIENTS)))
     args.scenarios = [name for name in SCENARIOS if name in args.scenarios or not args.scenarios]
-    if not any(SCENARIOS[name].only in ("", *args.sdk) for name in args.scenarios):
+    if not any(SCENARIOS[name].applies_to(sdk) for name in args.scenarios for sdk in args.sdk):
         parser.error("none of these scenarios applies to these SDKs")
-    programs = [args.tenured, *([BIN_DIR / "tenure"] if args.guard else [])]
+    programs = [args.tenured, *([BIN_DIR / "tenure"] if args.guard or "exec" in args.sdk else [])]
     for program in [*programs, *([RUST_APP] if "rust" in args.sdk else [])]:
         if not program.is_file():
             parser.error(f"{program} is missing; run cargo build --bins --examples, or set TENURE_BIN_DIR")
@@ -64,7 +65,7 @@ def parse_arguments() -> argparse.Namespace:
 def play(name: str, client: Client, cluster: Cluster, verbose: bool) -> str:
     """Plays one cell, prints why it has failed, and returns its text for the table."""
     scenario, folder, failures = SCENARIOS[name], cluster.dir / f"{name}-{client.name}", []
-    if scenario.only not in ("", client.name):
+    if not scenario.applies_to(client.name):
         return "-"
     folder.mkdir()
     with ExitStack() as stack:
@@ -96,11 +97,13 @@ def main() -> int:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     with ExitStack() as stack:
         folder = args.apps or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-elections-")))
-        apps = [app for sdk in args.sdk for app in build_sdk(sdk, folder / sdk, args.checkout or ROOT).items()]
+        built = [build_sdk(sdk, folder / sdk, args.checkout or ROOT) for sdk in args.sdk if sdk in SDKS]
+        apps = [Program(name, [str(path)]) for paths in built for name, path in paths.items()]
+        apps += build(set(args.sdk) - set(SDKS), folder)
         cluster = stack.enter_context(Cluster(CALM, program=args.tenured.resolve()))
         grpc, http = cluster.env["TENURE_ENDPOINTS"], cluster.env["TENURE_URLS"]
         guard = Guard(cluster.dir, stack).start(cluster.env).env if args.guard else None
-        clients = [Client(name, program, grpc if name == "rust" else http, guard) for name, program in apps]
+        clients = [Client(app.name, app.command, grpc if app.speaks_grpc else http, guard) for app in apps]
         pool = ThreadPoolExecutor(args.jobs)
         stack.callback(pool.shutdown, cancel_futures=True)
         runs = {name: [pool.submit(play, name, it, cluster, args.verbose) for it in clients] for name in args.scenarios}

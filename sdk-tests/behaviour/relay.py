@@ -19,7 +19,7 @@ class Relay:
     """A loopback address that passes bytes on. It refuses connections until it is opened."""
 
     def __init__(self, host: str, port: int = PORT) -> None:
-        self.host, self._port = host, port
+        self.host, self.port = host, port
         self.bytes_from_clients = 0
         # All connections since the last break, and the functions that see what clients send before it is passed on.
         self.links: list[Link] = []
@@ -48,6 +48,15 @@ class Relay:
         self._listen()
         return self
 
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Freezes the relay until the end of a block, and then breaks the connections that it has swallowed."""
+        target = self._target
+        self.freeze()
+        yield
+        self._target = target
+        self.break_connections()
+
     def delay_answers(self, seconds: float) -> None:
         """Makes all answers from now on so late, like an overloaded replica."""
         with self._lock:
@@ -67,8 +76,8 @@ class Relay:
     def drop_packets(self) -> Relay:
         """Lets nobody connect and tells nobody so, like a machine without power. The relay must be closed."""
         # Linux ignores further attempts while the queue of a listener is full.
-        listener = socket.create_server((self.host, self._port), backlog=0)
-        self._plugs += [listener, socket.create_connection((self.host, self._port))]
+        listener = socket.create_server((self.host, self.port), backlog=0)
+        self._plugs += [listener, socket.create_connection((self.host, self.port))]
         return self
 
     def break_connections(self) -> None:
@@ -90,7 +99,7 @@ class Relay:
 
     def _listen(self) -> None:
         if not self._listener:
-            self._listener = socket.create_server((self.host, self._port))
+            self._listener = socket.create_server((self.host, self.port))
             threading.Thread(target=self._accept, args=(self._listener,), daemon=True).start()
 
     def _accept(self, listener: socket.socket) -> None:

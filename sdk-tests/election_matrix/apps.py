@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import signal
 import subprocess
@@ -11,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from behaviour.checks import expect, expect_equal
+from behaviour.relay import Relay
 from behaviour.rival import Rival, expect_queue
 from behaviour.world import Replica
 from waiting import until
@@ -23,12 +25,15 @@ DEFAULT_DURATION_MS = 15_000
 PATIENCE = 60
 MAX_LINE_BYTES = 64
 
+# The relays use the cluster's own loopback address.
+_relay_ports = itertools.count(7700)
+
 
 class Client(NamedTuple):
     """A column of the matrix: an application, and its route to the cluster."""
 
     name: str
-    program: Path
+    command: list[str]
     endpoints: str
     # The environment that names a guard, if the applications have one.
     guard: Mapping[str, str] | None = None
@@ -143,17 +148,30 @@ class Election:
         leader.wait_for_work()
         return leader, standby
 
+    def start_with_lock(self) -> tuple[App, App, Relay]:
+        """Returns a working holder of a plain lock, a waiter, and the relay that is the holder's only route."""
+        scheme, _, first = self._client.endpoints.split(",")[0].rpartition("//")
+        host, _, port = first.rpartition(":")
+        relay = Relay(host, next(_relay_ports)).open((host, int(port)))
+        self._stack.callback(relay.close)
+        gate = Rival(self._replica, self._folder.name, "runner", {})
+        holder = self._enqueue("leader", "lock", f"{scheme and 'http://'}{host}:{relay.port}")
+        waiter = self._enqueue("standby", "lock")
+        gate.release()
+        holder.wait_for_work()
+        return holder, waiter, relay
+
     def expect_queue(self, *apps: App) -> None:
         expect_queue(self._replica, self._folder.name, *(app.holder for app in apps))
 
-    def _enqueue(self, holder: str, fault: str) -> App:
+    def _enqueue(self, holder: str, fault: str, endpoints: str = "") -> App:
         name, client = self._folder.name, self._client
-        command = [str(client.program), client.endpoints, name, holder, str(self.duration_ms), fault]
-        app = App(holder, command, self._folder, env=client.guard)
+        command = [*client.command, endpoints or client.endpoints, name, holder, str(self.duration_ms), fault]
+        app = App(holder, command, self._folder, env=client.guard, kills_children=True)
         self._stack.callback(app.kill)
         self.apps.append(app)
         app.wait_for_line("campaigning")
         self.expect_queue(*self.apps)
-        if client.guard:
+        if client.guard and fault != "lock":
             app.wait_until_guarded()
         return app

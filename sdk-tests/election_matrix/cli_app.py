@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import select
+import signal
 import subprocess
 import sys
 import time
@@ -17,6 +18,7 @@ CANDIDATE = [*BASE, "--holder", HOLDER, "--duration", f"{DURATION_MS}ms"]
 STEP = int(os.environ.get("ELECTION_STEP_MS", "10")) / 1000
 # The exit code of `tenure exec` after a loss or a yield.
 LOST = 122
+TERMINATED = 128 + signal.SIGTERM
 # `read` waits on a silent pipe, which saves a process for each step.
 WORK = f'exec 3<> <(:); while echo "working ${{EPOCHREALTIME/[.,]/}} $TENURE_TOKEN"; do read -t {STEP} -u 3; done'
 
@@ -31,9 +33,14 @@ def say(line: str) -> None:
 
 def run_exec() -> int:
     say("campaigning")
-    while (code := subprocess.call([*CANDIDATE, "--", "bash", "-c", WORK])) == LOST:
-        pass
-    return code
+    while True:
+        process = subprocess.Popen([*CANDIDATE, "--", "bash", "-c", WORK])
+        signal.signal(signal.SIGTERM, lambda *_, running=process: running.terminate())
+        if (code := process.wait()) == TERMINATED:
+            say("shut down")
+            return 0
+        if code != LOST:
+            return code
 
 
 def campaign() -> int:

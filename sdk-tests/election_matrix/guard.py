@@ -25,10 +25,11 @@ class Guard:
         self._folder, self._stack, self._name = folder, stack, name
         self._runs: list[App] = []
 
-    def start(self, connection: Mapping[str, str], options: Sequence[str] = ()) -> Guard:
+    def start(self, connection: Mapping[str, str], options: Sequence[str] = (), wrapper: Sequence[str] = ()) -> Guard:
         """Returns when the guard has reached its cluster. `connection` has the endpoints and credentials."""
         name = f"{self._name}-{len(self._runs) + 1}"
-        self._runs.append(App(name, [TENURE, "guard", *options], self._folder, env={**connection, **self.env}))
+        command = [*wrapper, TENURE, "guard", *options]
+        self._runs.append(App(name, command, self._folder, env={**connection, **self.env}))
         self._stack.callback(self._runs[-1].kill)
         self.wait_for_message("connected to")
         return self

@@ -12,6 +12,9 @@ from waiting import until
 
 from .apps import PATIENCE, App, Election
 
+# An election survives an outage of this many seconds whenever it begins, with a second to spare.
+OUTAGE = 6.5
+
 
 class Scenario(NamedTuple):
     play: Callable[[Election], None]
@@ -19,6 +22,11 @@ class Scenario(NamedTuple):
     only: str = ""
     # True for a control, which proves that the matrix can see an overlap.
     must_overlap: bool = False
+    # True if the applications hold a plain lock, as `tenure exec` does.
+    is_lock: bool = False
+
+    def applies_to(self, client: str) -> bool:
+        return self.only in ("", client) and (self.is_lock or client != "exec")
 
 
 def _renewed_ms(election: Election) -> float:
@@ -143,12 +151,33 @@ def sick(election: Election) -> None:
     until(lambda: len(leader.terms()) > 1, "the recovered candidate leads again", PATIENCE)
 
 
+def lock_cut_off(election: Election) -> None:
+    holder, waiter, relay = election.start_with_lock()
+    relay.freeze()
+    waiter.wait_for_work()
+    gap_ms = (waiter.terms()[0].first - holder.terms()[0].last) / 1000
+    # A step of this length, begun after the holder's last check, would have ended in time.
+    expect(gap_ms > 0.3 * election.duration_ms, f"the holder had only {gap_ms:.0f} ms to stop")
+
+
+def lock_outage(election: Election) -> None:
+    holder, waiter, relay = election.start_with_lock()
+    with relay.frozen():
+        time.sleep(OUTAGE)
+    holder.wait_for_work(_renewed_ms(election))
+    expect(len(holder.terms()) == 1 and not waiter.terms(), f"an outage of {OUTAGE} s has cost the holder its lock")
+    holder.shut_down()
+    waiter.wait_for_work()
+
+
 # The longest come first.
 SCENARIOS = {
     "full-heap": Scenario(full_heap),
     "stuck": Scenario(stuck),
     "block": Scenario(block),
     "block-one": Scenario(block_one, only="rust"),
+    "lock-outage": Scenario(lock_outage, is_lock=True),
+    "lock-cut-off": Scenario(lock_cut_off, is_lock=True),
     "panic": Scenario(panic),
     "slow-stop": Scenario(slow_stop),
     "pause": Scenario(pause),

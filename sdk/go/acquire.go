@@ -26,7 +26,7 @@ type LeaseOptions struct {
 	// Duration is the time for which others wait when this process dies. The default is 15 s.
 	Duration time.Duration
 	// StopBefore is the time that work has to stop: a hold that is not renewed counts as lost so long before its
-	// deadline. It is at most a third of Duration. The default is a twentieth, and at most 250 ms.
+	// deadline. The default and maximum is a third of Duration.
 	StopBefore time.Duration
 	// Data is published with the grant, and has at most 4 KiB.
 	Data []byte
@@ -54,14 +54,10 @@ type LeaseOptions struct {
 	// at most 24 h, and may be [AtOnce]. By default only [Client.Yield] asks this holder to yield.
 	Drain time.Duration
 	// ActBeforeClaim returns a grant from the queue before its first renewal, which makes a hand-over one commit
-	// faster. The lease then runs out after 2 s if the program ends in its first 50 ms.
+	// faster. The lease then runs out after 2 s if the program ends in its first 50 ms. It needs a StopBefore below 1 s.
 	ActBeforeClaim bool
-	// ExpireOnPanic leaves the lease to expire if the work of [Client.RunOnce] panics. By default it is released at
-	// once, so a successor can start while goroutines of that work are in the middle of a step. Elections always let
-	// the lease expire.
-	ExpireOnPanic bool
 	// Unguarded does not register with the guard that TENURE_GUARD names, which ends the lease if this process dies.
-	// Set it if the lease protects something that outlives this process, such as a child process or an address.
+	// Set it if the lease protects something that outlives this process, such as an address.
 	Unguarded bool
 }
 
@@ -72,7 +68,7 @@ type wish struct {
 	dueTime time.Time
 	// namespace replaces that of the client, unless it is empty.
 	namespace string
-	// renewEvery shortens the usual interval, and jitter is the share by which that varies. Each may be 0.
+	// renewEvery replaces the usual interval, and jitter is the share by which that varies. Each may be 0.
 	renewEvery time.Duration
 	jitter     float64
 	// retention is 0 for the default of the cluster.
@@ -262,7 +258,7 @@ func (c *Client) accept(
 	h.registration = registered
 	h.askToYield(attemptSent, grant.Lease.YieldIn)
 	lease := c.newLease(name, o.Holder, granted.Token, granted.Number, h)
-	lease.dueTime, lease.expireOnPanic = o.dueTime, o.ExpireOnPanic
+	lease.dueTime = o.dueTime
 	lease.path, lease.duration = o.path(c, name), o.Duration
 	lease.followsFailure = granted.Results != nil && granted.Results.Failures > 0
 	c.keeper.keep(lease)

@@ -117,7 +117,7 @@ func TestEveryLossIsLoggedOnce(t *testing.T) {
 	}
 	must(s.other.Acquire(t.Context(), "taken", lasting))
 	for _, lease := range append(lost, must(s.client.Acquire(t.Context(), "kept", lasting))) {
-		check(lease.Release(t.Context()))
+		equal(t, errors.Is(lease.Release(t.Context()), tenure.ErrLost), lease.Name() != "kept")
 		check(lease.Release(t.Context()))
 	}
 	check(s.client.Close())
@@ -133,7 +133,7 @@ func TestAFailedReleaseDoesNotHideALoss(t *testing.T) {
 	lease := must(client.Acquire(t.Context(), "boss", brief))
 	s.Pause()
 	receive(t, lease.Lost())
-	check(receive(t, background(func() error { return lease.Release(context.Background()) })))
+	matches(t, receive(t, background(func() error { return lease.Release(context.Background()) })), tenure.ErrLost)
 	matches(t, lease.Err(), tenure.ErrLost)
 	until(t, "the failure is logged", func() bool { return s.log.count("the release failed") == 1 })
 }

@@ -15,8 +15,12 @@ const (
 	readGrace = 100 * time.Millisecond
 )
 
-// contact has the time until which a watch counts as current. One goroutine at a time changes it.
-type contact struct{ lostAt atomic.Int64 }
+// contact has the time until which a watch counts as current.
+type contact struct {
+	lostAt atomic.Int64
+	// givesUp is set if the watch need not outlast an outage.
+	givesUp bool
+}
 
 func newContact(at time.Duration) *contact {
 	c := new(contact)

@@ -71,7 +71,8 @@ func (e *HeldError) Error() string {
 type LostError struct {
 	// Reason is "NOT_RENEWED" if the time ran out here, or else a reason of the cluster, such as "REVOKED" or
 	// "PREEMPTED". It is "YIELDED" if [Client.RunOnce] or [Client.TryAcquireAll] has stepped down at a yield, and
-	// "KEPT" after [ShardGroup.CloseKeepingShards]. It is "WORK_FAILED" after a panic with ExpireOnPanic.
+	// "KEPT" after [ShardGroup.CloseKeepingShards]. It is "WORK_FAILED" after a panic, and
+	// "ENDED_BEFORE_RELEASE" if only the response to the release has shown the loss.
 	Reason string
 	// Cause is the failure of the last renewal, or nil.
 	Cause error

@@ -152,7 +152,8 @@ func (g *guardConn) connect() {
 	go g.read(g.conn)
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	lines := guardLine(object{
-		"v": 1, "process": guardProcessID(), "boot": strings.TrimSpace(string(boot)), "socket": identity,
+		"v": 1, "process": guardProcessID(), "pid": os.Getpid(),
+		"boot": strings.TrimSpace(string(boot)), "socket": identity,
 	})
 	for _, line := range g.open {
 		lines = append(lines, line...)

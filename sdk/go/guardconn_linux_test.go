@@ -74,7 +74,7 @@ func TestGuardGetsTheLinesOfALockBeforeTheRequestArrives(t *testing.T) {
 	id, boot := ids.all()[0], strings.TrimSpace(string(must(os.ReadFile("/proc/sys/kernel/random/boot_id"))))
 	socket := strings.TrimSpace(string(must(exec.Command("stat", "-c", "%d:%i", path).Output())))
 	equal(t, guard.lines.all(), []object{
-		{"v": 1.0, "process": guardProcessID(), "boot": boot, "socket": socket},
+		{"v": 1.0, "process": guardProcessID(), "pid": float64(os.Getpid()), "boot": boot, "socket": socket},
 		{"add": id, "namespace": client.namespace, "name": "a", "holder": "me", "kind": "lease"},
 		{"drop": id},
 	})

@@ -127,6 +127,8 @@ func (o HeartbeatOptions) request(node string) (wish, error) {
 		Holder: cmp.Or(o.Holder, node), Duration: cmp.Or(o.Duration, defaultHeartbeatDuration),
 		Data: slices.Clone(o.Data), Labels: maps.Clone(o.Labels), Reclaim: true, Unguarded: o.Unguarded,
 	}.complete()
+	// A heartbeat protects no work, so it needs almost no time to stop.
+	options.StopBefore = min(options.Duration/20, 250*time.Millisecond)
 	return wish{
 		LeaseOptions: options, namespace: cmp.Or(o.Namespace, NodesNamespace), retention: o.Retention,
 		renewEvery: cmp.Or(o.RenewEvery, options.Duration/4), jitter: heartbeatJitter, isHeartbeat: true,
@@ -241,6 +243,8 @@ func (h *Heartbeat) leave(ctx context.Context, lease *Lease) error {
 		return nil
 	default:
 		lease.hold.noteOutcome("SHUTDOWN", "")
+		// No work was protected, so a loss is no failure.
+		lease.isLossKnown.Store(true)
 		return lease.Release(context.Background())
 	}
 }

@@ -33,8 +33,7 @@ type terms struct {
 }
 
 func newTerms(duration, stopBefore time.Duration) terms {
-	stopBefore = cmp.Or(stopBefore, min(duration/20, 250*time.Millisecond))
-	return terms{stopBefore: stopBefore, renewEvery: min(duration/3, (safeDuration(duration)-stopBefore)/2)}
+	return terms{stopBefore: cmp.Or(stopBefore, duration/3), renewEvery: duration * 2 / 15}
 }
 
 // claimTimeout returns the time that one replica has for a claim, so that another can be asked before the grant ends.

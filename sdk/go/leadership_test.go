@@ -42,7 +42,7 @@ func TestEveryQueryOfAContextReadsTheClock(t *testing.T) {
 
 func TestOnlyAPanicLeavesARunToExpire(t *testing.T) {
 	t.Parallel()
-	client, options := connect(t), OnceOptions{LeaseOptions: LeaseOptions{Duration: time.Hour, ExpireOnPanic: true}}
+	client, options := connect(t), OnceOptions{LeaseOptions: LeaseOptions{Duration: time.Hour}}
 	run := func(work func(context.Context, *Lease) error) error {
 		return failure(client.RunOnce(t.Context(), "expiring", time.Unix(1, 0), options, work))
 	}

@@ -44,9 +44,13 @@ type Lease struct {
 	// releases counts the releases that have begun.
 	releases atomic.Int64
 	lossLog  sync.Once
-	// mustExpire is set with expireOnPanic until the work has returned. Only the goroutine of the work uses them.
-	expireOnPanic, mustExpire bool
-	ctx                       *checkedContext
+	// isLossKnown is set once the program has been told that the hold is over.
+	isLossKnown atomic.Bool
+	// revealedLoss is set if only the response to the release has shown a loss.
+	revealedLoss atomic.Pointer[LostError]
+	// mustExpire is set until the work of a run has returned. Only the goroutine of the work uses it.
+	mustExpire bool
+	ctx        *checkedContext
 }
 
 func (c *Client) newLease(name, holder string, token uint64, number *int, h *hold) *Lease {
@@ -76,7 +80,13 @@ func (l *Lease) Number() (int, bool) {
 }
 
 // Remaining reads the clock, and returns the time for which this process may rely on the lease. A result of 0 is final.
-func (l *Lease) Remaining() time.Duration { return l.hold.remaining(now()) }
+func (l *Lease) Remaining() time.Duration {
+	left := l.hold.remaining(now())
+	if left == 0 && l.hold.loss() != nil {
+		l.isLossKnown.Store(true)
+	}
+	return left
+}
 
 // Err reads the clock, and returns a [*LostError] if the hold is over.
 func (l *Lease) Err() error {
@@ -126,7 +136,8 @@ func (l *Lease) Publish(ctx context.Context, data []byte) error {
 // takes up to 3 s. If it ends during the call, the release goes on for that time in the background, and
 // [Client.Close] waits for it.
 //
-// If the lease was lost before, Release returns nil within 1 s and only logs a failure. [Lease.Err] has the loss.
+// Release returns a [*LostError] if the lease was lost, and no method of the lease or its context has shown that yet.
+// The last step of the work may then have run beside another holder. After a loss, it takes at most 1 s.
 func (l *Lease) Release(ctx context.Context) error { return l.ReleaseTo(ctx, "") }
 
 // ReleaseTo is [Lease.Release], but the waiter with this holder name is next, whatever its place. If none of that name
@@ -135,7 +146,7 @@ func (l *Lease) Release(ctx context.Context) error { return l.ReleaseTo(ctx, "")
 func (l *Lease) ReleaseTo(ctx context.Context, successor string) error {
 	if l.end(); l.hold.loss() != nil {
 		l.releaseLost(successor)
-		return nil
+		return l.unknownLoss()
 	}
 	// A Close that overtakes the goroutine below must not change the report.
 	l.reportHeader()
@@ -151,7 +162,8 @@ func (l *Lease) ReleaseTo(ctx context.Context, successor string) error {
 	}
 	counted, result := l.client.beginTask(), make(chan error, 1)
 	go func() {
-		result <- l.release(detached, perReplica, successor)
+		err := l.release(detached, perReplica, successor)
+		result <- cmp.Or(l.unknownLoss(), err)
 		stop()
 		cancel(nil)
 		if counted {
@@ -175,7 +187,7 @@ func (l *Lease) end() { l.hold.endLocally("RELEASED") }
 // release tells the cluster that the hold has ended. A perReplica of 0 gives each replica the usual time.
 func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor string) error {
 	defer l.logLoss()
-	l.releases.Add(1)
+	isFirst, begun := l.releases.Add(1) == 1, now()
 	body := object{"token": l.token}
 	if successor != "" {
 		body["successor"] = successor
@@ -189,14 +201,14 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 		isRelease:      true,
 		report:         l.reportHeader(),
 	}
-	outcome := ""
 	release.read = func(m *message) (bool, *Error) {
 		l.hold.registration.drop()
-		outcome = m.Outcome
+		if isFirst && !isOwnRelease(m, now()-begun) && l.hold.loss() == nil {
+			l.revealedLoss.Store(&LostError{Reason: "ENDED_BEFORE_RELEASE"})
+		}
 		return true, nil
 	}
 	err := l.sendRelease(ctx, release)
-	l.logRevealedLoss(release, outcome)
 	// The hold has ended here, so others must not wait for its deadline.
 	if refusal := details(err); successor != "" && refusal.rejection != nil {
 		return cmp.Or(l.release(ctx, perReplica, ""), err)

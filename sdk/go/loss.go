@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -69,7 +70,7 @@ func (l *Lease) log(level slog.Level, text string, attributes ...any) {
 
 // logLoss logs the loss of the lease, if there is one that is not logged yet.
 func (l *Lease) logLoss() {
-	lost := l.hold.loss()
+	lost := cmp.Or(l.hold.loss(), l.revealedLoss.Load())
 	if lost == nil {
 		return
 	}
@@ -86,13 +87,19 @@ func logLosses(leases []*Lease) {
 	}
 }
 
-// logRevealedLoss logs a loss that only the response to a release shows.
-func (l *Lease) logRevealedLoss(release *call, outcome string) {
-	// Another attempt to release the same lease causes the same outcomes.
-	isOnlyAttempt := l.releases.Load() == 1 && !release.inDoubt && !release.isHedged.Load()
-	if isOnlyAttempt && (outcome == "NOT_HOLDER" || outcome == "ALREADY_RELEASED") && l.hold.loss() == nil {
-		l.lossLog.Do(func() { l.log(slog.LevelWarn, leaseLost, "reason", "ENDED_BEFORE_RELEASE") })
+// isOwnRelease tells whether a release that has taken elapsed has ended the hold, by any of its attempts or a proxy's
+// copy of one. The slack covers rounding and a slewed clock.
+func isOwnRelease(m *message, elapsed time.Duration) bool {
+	limit := elapsed + elapsed/10 + 5*time.Millisecond
+	return m.Outcome == "RELEASED" || m.ReleasedAgo != nil && time.Duration(*m.ReleasedAgo) <= limit
+}
+
+// unknownLoss returns the loss of a released lease, unless the program has been told of it.
+func (l *Lease) unknownLoss() error {
+	if lost := cmp.Or(l.hold.loss(), l.revealedLoss.Load()); lost != nil && !l.isLossKnown.Swap(true) {
+		return lost
 	}
+	return nil
 }
 
 // releaseLost releases a lost lease, which the cluster may still count as held. It waits only briefly, so that the

@@ -47,8 +47,9 @@ func (c *Client) Once(ctx context.Context, name string, due time.Time, options O
 }
 
 // RunOnce calls work unless the run is done, and tells whether it has called it. It waits as [Client.Once] does. If
-// work returns nil, the run is completed, even if ctx has ended. After an error or a panic the lease is only released,
-// with a failure, so that a standby runs it again.
+// work returns nil, the run is completed, even if ctx has ended. After an error the lease is only released, with a
+// failure, so that a standby runs it again. After a panic it is left to expire, because goroutines of the work may
+// still run, and the failure is recorded at once.
 //
 // The context of work ends with ctx, with the hold, and when the holder is asked to yield. Work that stops early must
 // return an error. RunOnce returns that error, joined with a [*LostError] if the hold has ended before the completion.
@@ -64,7 +65,11 @@ func (c *Client) RunOnce(
 	if running == nil {
 		return false, ErrClosed
 	}
-	defer running.finish()
+	defer func() {
+		if running.finish(); err == nil {
+			err = run.unknownLoss()
+		}
+	}()
 	// The completion of AtMostOnce may have outlasted the hold.
 	if lost := run.Err(); lost != nil {
 		return false, lost
@@ -83,8 +88,9 @@ func (c *Client) RunOnce(
 		return true, withLoss(run.loss(), err)
 	}
 	hasFailed = false
-	if run.Err() != nil && run.hold.loss() == nil && !run.completed.Load() {
-		// Close has ended the run, and the work may have returned early for that.
+	// Close may have ended the run, and the work may have returned early for that. A run that is completed already has
+	// no completion that could show whether the cluster still counts a lost hold.
+	if run.Err() != nil && (run.hold.loss() != nil) == run.completed.Load() {
 		return true, run.Err()
 	}
 	return true, run.Complete(context.WithoutCancel(ctx))

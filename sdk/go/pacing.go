@@ -42,14 +42,14 @@ func isRenewalSlow(took, interval time.Duration) bool { return took > min(fastRe
 
 // hedgeDelays returns the times of the hedges of a renewal, counted from its first attempt.
 func hedgeDelays(interval, left time.Duration, isDense bool) (dense []time.Duration) {
-	first := min(interval, left/2)
+	first := left / 2
 	for delay := first; delay < left && len(dense) < maxHedges; delay += max((left-first)/maxHedges, minHedgeSpacing) {
 		dense = append(dense, delay)
 	}
 	if isDense && len(dense) > usualHedges {
 		return dense
 	}
-	return []time.Duration{first, interval * 3 / 2}
+	return []time.Duration{first, max(first, interval) * 3 / 2}
 }
 
 // releaseHedges returns the times of the hedges of an attempt to release, counted from that attempt.

@@ -26,8 +26,7 @@ func (t *transport) hedgedAttempt(
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	var answer *message
-	request := func() (string, object) { c.isHedged.Store(true); return c.request() }
-	hedge := &call{request: request, read: func(m *message) (bool, *Error) { answer = m; return true, nil }}
+	hedge := &call{request: c.request, read: func(m *message) (bool, *Error) { answer = m; return true, nil }}
 	hedge.report = c.report
 	ended := make(chan struct{})
 	go func() {

@@ -55,6 +55,7 @@ func TestAGrantFromTheQueueIsRenewedBeforeItIsReturned(t *testing.T) {
 func TestWithActBeforeClaimAGrantIsReturnedAtOnceAndRenewedSoon(t *testing.T) {
 	client, options := connect(t), long
 	lease := must(client.TryAcquire(t.Context(), "act", long))
+	options.StopBefore = 250 * time.Millisecond
 	options.ActBeforeClaim, options.OnQueued = true, func(int) { check(lease.Release(t.Context())) }
 	// A grant that comes late, as on a busy machine, is claimed first all the same.
 	for round := 0; lease.Remaining() > claimTime; round++ {

@@ -175,7 +175,8 @@ func (k *keeper) noteReclaim(path, holder string) {
 // apply takes the result of a renewal, and reports a replacement by another process.
 func (l *Lease) apply(result renewResult, sent time.Duration) {
 	// The application may close the client as soon as it hears of the loss, so the task is counted first.
-	isReplaced := result.Lost != nil && result.Lost.Reason == "RECLAIMED" && l.Err() == nil && l.client.beginTask()
+	isReclaimed := result.Lost != nil && result.Lost.Reason == "RECLAIMED"
+	isReplaced := isReclaimed && l.hold.remaining(now()) > 0 && l.client.beginTask()
 	l.hold.apply(result, sent)
 	if isReplaced {
 		go l.sendReport()
@@ -228,6 +229,9 @@ func (l *Lease) expireWithReport() {
 		defer l.client.tasks.Done()
 		defer cancel()
 		body := object{"token": l.token, "report": chosen.json()}
+		if result := l.result.Load(); result != nil && result.Failed {
+			body["result"] = result
+		}
 		report := &call{
 			request: func() (string, object) { return l.path + "/report", body },
 			read:    func(*message) (bool, *Error) { return true, nil },

@@ -188,7 +188,7 @@ func TestTheReportOfAnExplicitRelease(t *testing.T) {
 		lease := m.acquire(t)
 		m.renew(lease, result)
 		<-lease.hold.wanted.Done()
-		check(lease.Release(t.Context()))
+		equal(t, errors.Is(lease.Release(t.Context()), ErrLost), result != yieldResult)
 		equal(t, (<-m.releases).header, want)
 	}
 }
@@ -207,9 +207,6 @@ func TestTheReportOfRunOnce(t *testing.T) {
 		"cause=FAILED&message=error": func(_ *mockReplica, lease *Lease, _ context.CancelFunc) error {
 			lease.SetResult(HoldResult{Failed: true, Message: "secret"})
 			return nil
-		},
-		"cause=FAILED&message=panic": func(*mockReplica, *Lease, context.CancelFunc) error {
-			panic(secret)
 		},
 		"cause=FAILED&message=%2Aerrors.errorString": func(*mockReplica, *Lease, context.CancelFunc) error {
 			return secret
@@ -292,10 +289,10 @@ func TestALockReportsItsPause(t *testing.T) {
 	lease := m.acquire(t)
 	begun := time.Now()
 	noticeLoss(lease, time.Hour)
-	check(lease.Release(t.Context()))
+	equal(t, errors.Is(lease.Release(t.Context()), ErrLost), true)
 	report := m.report()
-	equal(t, []string{report.Get("cause"), report.Get("duration_ms")}, []string{"PAUSED", "3639629"})
-	noticed := time.UnixMilli(must(strconv.ParseInt(report.Get("stop_time_ms"), 10, 64)) + 3639629)
+	equal(t, []string{report.Get("cause"), report.Get("duration_ms")}, []string{"PAUSED", "3631879"})
+	noticed := time.UnixMilli(must(strconv.ParseInt(report.Get("stop_time_ms"), 10, 64)) + 3631879)
 	equal(t, noticed.After(begun.Add(-time.Second)) && !noticed.After(time.Now()), true)
 }
 
@@ -310,7 +307,7 @@ func TestFailedRenewalsReportTheLastReasonOfAReplica(t *testing.T) {
 	}
 	lease.hold.failed(errSilent)
 	noticeLoss(lease, 0)
-	check(lease.Release(t.Context()))
+	equal(t, errors.Is(lease.Release(t.Context()), ErrLost), true)
 	report := m.report()
 	equal(t, []string{report.Get("cause"), report.Get("message")}, []string{"NO_RESPONSE", "NO_RAFT_LEADER"})
 }
@@ -369,7 +366,8 @@ func TestAPanicIsReportedWithoutARelease(t *testing.T) {
 		equal(t, time.Since(failed) < limit, true)
 		equal(t, strings.Contains(err.Error(), "panic: secret"), true)
 		equal(t, [2]int{len(m.reports), len(m.releases)}, [2]int{1, 0})
-		equal(t, <-m.reports, `{"report":{"cause":"FAILED","message":"panic"},"token":1}`)
+		result := `"result":{"code":0,"failed":true,"message":"panic"}`
+		equal(t, <-m.reports, `{"report":{"cause":"FAILED","message":"panic"},`+result+`,"token":1}`)
 	}
 }
 

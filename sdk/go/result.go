@@ -53,7 +53,7 @@ func (l *Lease) perform(ctx context.Context, work func(context.Context, *Lease) 
 			l.noteFailure(failure)
 		}
 	}()
-	l.mustExpire = l.expireOnPanic
+	l.mustExpire = true
 	err := work(wanted, l)
 	failure, l.mustExpire = "", false
 	if err != nil && l.stepDown() == nil && ctx.Err() != context.Canceled && !errors.Is(err, context.Canceled) {

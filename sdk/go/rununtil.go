@@ -74,7 +74,7 @@ func (e *Election) RunUntil(
 		}
 		then, err := term.run(work)
 		if settings.onStopped != nil {
-			e.runCallback("OnStopped", settings.onStopped, time.After(request.StopBefore))
+			e.runCallback("OnStopped", settings.onStopped, time.After(running.lease.hold.stopBefore))
 		}
 		if then != thenCampaign {
 			return err
@@ -83,11 +83,10 @@ func (e *Election) RunUntil(
 	return nil
 }
 
-// termRequest checks the options of the election, and adds the defaults of RunUntil.
+// termRequest checks the options of the election, and adds their defaults.
 func (e *Election) termRequest() (wish, error) {
 	options, err := e.options.complete()
-	options.StopBefore = cmp.Or(options.StopBefore, options.Duration/3)
-	return wish{LeaseOptions: options, renewEvery: options.Duration / 15 * 2}, cmp.Or(e.checkOptions(), err)
+	return wish{LeaseOptions: options}, cmp.Or(e.checkOptions(), err)
 }
 
 // campaignWhileHealthy returns neither work nor an error after a shutdown or a failed health check.

@@ -120,7 +120,7 @@ func (s *shardSet) unreleased() []*Lease {
 
 // release sends the release of a shard when it has its turn. If no replica serves one, all that wait fail with it.
 func (s *shardSet) release(ctx context.Context, shard *Lease, release *call) error {
-	if lost, _ := shard.Err().(*LostError); lost != nil && lost.Reason == keptReason {
+	if lost, _ := context.Cause(shard.hold.ctx).(*LostError); lost != nil && lost.Reason == keptReason {
 		return nil
 	}
 	before := s.outage.Load()

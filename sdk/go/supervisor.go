@@ -56,7 +56,7 @@ func (s *supervisor) run(work func(context.Context, *Term) error) (afterTerm, er
 	if action.then == thenStillRunning {
 		s.work.givenUpAt.Store(int64(now()))
 	} else if result.isFatal {
-		s.lease.hold.noteOutcome("FAILED", "panic")
+		s.lease.noteFailure("panic")
 		s.lease.expireWithReport()
 	} else if result.err == nil {
 		s.lease.noteSuccess()
@@ -76,6 +76,8 @@ func (s *supervisor) run(work func(context.Context, *Term) error) (afterTerm, er
 		return action.then, fmt.Errorf("tenure: the leader's work did not return: %w", result.err)
 	case action.then == thenFail:
 		return action.then, result.err
+	case action.then != thenCampaign && s.lease.revealedLoss.Load() != nil:
+		return action.then, s.lease.revealedLoss.Load()
 	case result.err != nil && !s.isCancellation(result.err):
 		s.lease.log(slog.LevelWarn, "the leader's work failed after it was cancelled", "cause", result.err)
 	}

@@ -85,8 +85,6 @@ type call struct {
 	onFailure func(*Error)
 	// inDoubt is set once a failed attempt may have taken effect.
 	inDoubt bool
-	// isHedged is set once a second attempt has been sent beside a pending one.
-	isHedged atomic.Bool
 }
 
 func (t *transport) unary(ctx context.Context, path string, body object) (answer *message, err error) {

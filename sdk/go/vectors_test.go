@@ -37,7 +37,7 @@ func TestDeadlinesAreThoseOfTheVectors(t *testing.T) {
 	for _, c := range cases(t, "deadlines.json", "terms") {
 		terms := newTerms(millis(c["duration_ms"]), 0)
 		equal(t, safeDuration(millis(c["duration_ms"])), micros(c["safe_us"]))
-		equal(t, terms.stopBefore, micros(c["stop_before_us"]))
+		equal(t, terms.stopBefore.Truncate(time.Microsecond), micros(c["stop_before_us"]))
 		equal(t, terms.renewEvery.Truncate(time.Microsecond), micros(c["renew_every_us"]))
 	}
 	for _, c := range cases(t, "deadlines.json", "holds") {

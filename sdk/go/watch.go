@@ -48,11 +48,30 @@ type Update struct {
 
 // Watch yields changes in their order, without gaps or repeats, and resumes at another replica when one fails.
 //
-// An error ends the sequence. [NotApplied] means that no replica served it within the timeout. The status OUT_OF_RANGE
-// means that changes are forgotten, or that the watch has reached another cluster: begin again with SendInitial.
+// An error ends the sequence. [NotApplied] means that the watch has no contact with a quorum, which it reports within
+// 15 s. The status OUT_OF_RANGE means that changes are forgotten, or that the watch has reached another cluster: begin
+// again with SendInitial.
 func (c *Client) Watch(ctx context.Context, options WatchOptions) iter.Seq2[Update, error] {
 	return func(yield func(Update, error) bool) {
-		c.watch(ctx, options, nil)(func(update wireUpdate, err error) bool { return yield(update.Update, err) })
+		contact, hasBegun := newContact(now()), false
+		contact.givesUp = true
+		for state, err := range c.watchStates(ctx, options, contact) {
+			if err == nil && !state.Current && len(state.Events) == 0 {
+				if !hasBegun {
+					// The first attempts have the whole timeout, and their error names the cause.
+					hasBegun = true
+					continue
+				}
+				err = errorf(NotApplied, "the watch has lost contact with a quorum: watch again from its revision")
+			}
+			hasBegun = true
+			handedOver := now()
+			if !yield(state.Update, err) || err != nil {
+				return
+			}
+			// The watch could not reconnect while the program was busy.
+			contact.lostAt.Add(int64(now() - handedOver))
+		}
 	}
 }
 
@@ -62,7 +81,7 @@ type wireUpdate struct {
 	leases []wireLease
 }
 
-// watch keeps a contact up to date and outlasts any outage, unless that contact is nil.
+// watch keeps a contact up to date, unless that is nil.
 func (c *Client) watch(ctx context.Context, options WatchOptions, contact *contact) iter.Seq2[wireUpdate, error] {
 	return func(yield func(wireUpdate, error) bool) {
 		ctx, cancel := c.whileOpen(ctx)
@@ -70,8 +89,10 @@ func (c *Client) watch(ctx context.Context, options WatchOptions, contact *conta
 		seen, events, leases := options.AfterRevision, []Event(nil), []wireLease(nil)
 		stream, clusterID := &call{maxSilence: maxWatchSilence}, ""
 		if contact != nil {
-			stream.timeout, stream.retryUntil = noTime/2, noTime
 			stream.onFailure = func(*Error) { contact.failed(now()) }
+		}
+		if contact != nil && !contact.givesUp {
+			stream.timeout, stream.retryUntil = noTime/2, noTime
 		}
 		stream.request = func() (string, object) {
 			events, leases = nil, nil

@@ -99,6 +99,7 @@ type message struct {
 	Leases        []wireLease
 	NextPageToken string
 	Outcome       string
+	ReleasedAgo   *seconds
 	RevokedToken  uint64 `json:",string"`
 	YieldingToken uint64 `json:",string"`
 	Bookmark      uint64 `json:",string"`

@@ -10,7 +10,7 @@ import (
 func (w wish) terms() terms {
 	t := newTerms(w.Duration, w.StopBefore)
 	if w.renewEvery > 0 {
-		t.renewEvery = min(t.renewEvery, w.renewEvery)
+		t.renewEvery = min(w.Duration/3, w.renewEvery)
 	}
 	t.jitter = time.Duration(w.jitter * float64(t.renewEvery))
 	return t

@@ -1,3 +1,4 @@
+/// <reference lib="esnext.disposable" />
 // Every call refuses an option that it does not have, with the kind "misuse".
 
 /** The settings of a client. Tokens and certificates need `https://` URLs, and their files may be replaced. */
@@ -49,8 +50,8 @@ export interface LeaseOptions {
   /** The time for which others wait when this process dies. The default is 15,000. */
   durationMs?: number;
   /**
-   * The time that work has to stop: a hold that is not renewed counts as lost so long before its deadline. It is at
-   * most a third of the duration. The default is a twentieth, and at most 250.
+   * The time that work has to stop: a hold that is not renewed counts as lost so long before its deadline. The default
+   * and maximum is a third of the duration. A smaller value is padded by a tenth of the duration, for clock slewing.
    */
   stopBeforeMs?: number;
   /**
@@ -114,7 +115,7 @@ export type WorkerOptions = Pick<
 /** The settings of a run. */
 export interface OnceOptions extends Omit<LeaseOptions, 'limit' | 'weight' | 'shared'> {
   /**
-   * With false, the lease is left to expire if the work throws or rejects, and its reason is WORK_FAILED. By default it
+   * By default, the lease is left to expire if the work throws or rejects, and its reason is WORK_FAILED. With true it
    * is released at once, so a successor can start while other parts of that work are in the middle of a step.
    */
   releaseOnError?: boolean;
@@ -334,7 +335,7 @@ export class Client {
   list(options?: Selection & { pageSize?: number }): Promise<{ leases: LeaseInfo[]; revision: number }>;
   /**
    * Yields changes in their order, without gaps or repeats, and resumes at another replica when one fails. Throws the
-   * kind "not_applied" if no replica served it within the timeout. The status OUT_OF_RANGE means that changes are
+   * kind "not_applied" within 15 s after it loses contact with a quorum. The status OUT_OF_RANGE means that changes are
    * forgotten, or that the watch has reached another cluster: begin again with `sendInitial`.
    */
   watch(options?: WatchOptions): AsyncGenerator<Update, void>;
@@ -400,9 +401,13 @@ export interface Lease {
   /**
    * Ends the hold here, and then tells the cluster. A repeat is harmless. After an error the lease runs out. The
    * release goes on for 2 s after the signal is aborted. The call waits for that if the signal was aborted before it.
-   * After a loss, the call waits for at most 1 s, and a failure is only a warning.
+   *
+   * Rejects with a {@link LeaseLostError} if the lease was lost, and no check, signal or promise has shown that yet.
+   * After a loss, the call waits for at most 1 s, and any other failure is only a warning.
    */
   release(options?: Abortable | ReleaseOptions): Promise<void>;
+  /** Releases the lease at the end of an `await using` block, which keeps both an error of the block and a loss. */
+  [Symbol.asyncDispose](): Promise<void>;
   /** Lets the process end while it holds this lease, which then runs out. It is renewed until then. */
   unref(): this;
   /** Undoes {@link Lease.unref}. */

@@ -13,6 +13,7 @@ use std::{
 use anyhow::{Context as _, bail, ensure};
 use tenure_client::{Client, Lease, clock::Readings};
 use tenure_text::{errln, outln};
+use tenure_users::NarrowMargin as _;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
     process::{Child, ChildStdout, Command},
@@ -267,7 +268,8 @@ impl Hold {
             let client = client_of(number);
             async move {
                 let client = client?;
-                let lease = client.lease(user(number)).namespace(NAMESPACE).duration(duration).acquire().await?;
+                // These holders renew as often as etcd's.
+                let lease = client.lease(user(number)).namespace(NAMESPACE).narrow_duration(duration).acquire().await?;
                 Ok((client, lease))
             }
         };

@@ -2,12 +2,10 @@
 //!
 //! - Many elections run at once. Each has a leader and two waiting candidates, and changes its leader once. Half of the
 //!   leaders resign. The others crash: they stop renewing and drop their clients.
-//! - Each candidate has its own certificate and client, and knows all members. Tenure's use the SDK's election with its
-//!   defaults, so they choose a random replica and their time includes the claim. etcd's make the calls of its Go
-//!   package (see [`crate::etcd::election`]), with the same lease duration instead of that package's 60 s.
-//! - The departures are spread evenly over two thirds of the lease duration. That is a whole number of renewal
-//!   periods in both systems: five in Tenure and two in etcd. A crashed leader's lease therefore has less time left in
-//!   etcd, on average.
+//! - Each candidate has its own certificate and client, and knows all members. Tenure's use the SDK's election, so
+//!   they choose a random replica and their time includes the claim. etcd's make the calls of its Go package (see
+//!   [`crate::etcd::election`]), with the same lease duration instead of that package's 60 s.
+//! - Both renew every third of the duration, and the departures are spread evenly over two such periods.
 //! - A partition starts when the first leader leaves, so the results include the time to detect it. It never heals.
 //! - An election that has no successor by the timeout is counted, and enters the quantiles with the timeout.
 //! - Two leaders at once are an error for Tenure, and are counted for etcd. In Tenure, a crashed leader counts as a
@@ -268,8 +266,10 @@ impl Setup {
         };
         let mut campaigns = Campaigns::new();
         for rank in 0..CANDIDATES {
-            let election = client(&user(number * CANDIDATES + rank))?.election(name);
-            let campaign = lead(election.namespace(NAMESPACE).duration(self.settings.lease).build()?);
+            let election = client(&user(number * CANDIDATES + rank))?.election(name).namespace(NAMESPACE);
+            let lease = self.settings.lease;
+            let campaign =
+                lead(election.duration(lease).retry_period(lease / 3).renew_deadline(lease * 9 / 10).build()?);
             campaigns.spawn_local(async move { Ok(Leader::Tenure(campaign.await?)) });
         }
         let observer = client("bench")?;

@@ -143,6 +143,12 @@ impl Error {
         Self::Refused(Box::new(Failure::new(call, String::new(), Code::FailedPrecondition, message)))
     }
 
+    /// Returns the error of a call that has found its lease lost.
+    pub(crate) fn hold_ended(call: String, message: String) -> Self {
+        let failure = Failure::new(call, String::new(), Code::FailedPrecondition, message);
+        Self::Refused(Box::new(Failure { reason: Some("HOLD_ENDED".into()), ..failure }))
+    }
+
     pub(crate) fn misuse(call: impl Into<String>, message: impl Into<String>) -> Self {
         Self::Misuse(Box::new(Failure::new(call.into(), String::new(), Code::InvalidArgument, message.into())))
     }

@@ -20,9 +20,6 @@ pub(crate) const DEFAULT_NAMESPACE: &str = "default";
 
 const DEFAULT_DURATION: Duration = Duration::from_secs(15);
 
-/// The longest default of [`LeaseBuilder::stop_before`].
-const MAX_DEFAULT_STOP_BEFORE: Duration = Duration::from_millis(250);
-
 /// The settings for acquiring a lease, created by [`Client::lease`].
 #[derive(Clone, Debug)]
 #[must_use = "no request is sent until you call `acquire`, `try_acquire` or `begin`"]
@@ -137,9 +134,10 @@ impl LeaseBuilder {
         /// be retried or released after a restart. Default: an unguessable numbered id.
         request_id(id: impl Into<String>) => request.request_id = id.into();
         /// Sets how long before its deadline the SDK reports a lease as lost if renewals fail. Your work has this much
-        /// time to stop before the lease expires. Default: 5 % of the duration, up to 250 ms.
+        /// time to stop before the lease expires. Default: a third of the duration.
         stop_before(time: Duration) => stop_before = Some(time);
-        /// Sets the maximum interval between renewals. The default and upper limit is a third of the duration.
+        /// Sets the maximum interval between renewals. The upper limit is a third of the duration. Default: 2/15 of the
+        /// duration (2 s).
         renew_every(interval: Duration) => renew_every = Some(interval);
         /// Randomly varies [`LeaseBuilder::renew_every`] by this fraction in either direction. For example, 0.04 is
         /// 4 %. Default: 0.
@@ -152,8 +150,7 @@ impl LeaseBuilder {
         /// work, such as a thread or a spawned task, outlives the handle. Default: `false`, so the lease expires.
         release_on_panic(release: bool) => release_on_panic = release;
         /// Sets whether `tenure guard` ends the lease as soon as this process dies, provided that `TENURE_GUARD` is
-        /// set. Disable this if the lease protects something that outlives the process, such as a child process or an
-        /// address. Default: `true`.
+        /// set. Disable this if the lease protects something that outlives the process, such as an address. Default: `true`.
         ///
         /// A lease is never guarded if it has a [`request_id`](Self::request_id) or uses [`reclaim`](Self::reclaim). A
         /// [`Lease`] that is dropped without a panic is no longer guarded.
@@ -183,7 +180,7 @@ impl LeaseBuilder {
         /// never.
         preempt_after(wait: Duration) => bid.preempt_after = Some(wait);
         /// Agrees to [yield](Lease::yield_requested) to a waiter with a higher priority, and sets how long this holder
-        /// needs to step down. The holder learns of the request at its next renewal, so add a third of the duration.
+        /// needs to step down. The holder learns of the request at its next renewal, so add the renewal interval.
         /// The maximum is 24 h. Default: the holder yields only on [`Client::request_yield`].
         drain(time: Duration) => bid.drain = Some(time);
     }
@@ -259,7 +256,7 @@ impl LeaseBuilder {
     pub(crate) fn terms(&self) -> Result<Terms, Error> {
         self.bid.check("acquire", self.request.reclaim)?;
         let safe_duration = safe_duration(self.duration);
-        let stop_before = self.stop_before.unwrap_or_else(|| (self.duration / 20).min(MAX_DEFAULT_STOP_BEFORE));
+        let stop_before = self.stop_before.unwrap_or(self.duration / 3);
         if stop_before >= safe_duration {
             return Err(Error::misuse(
                 "acquire",
@@ -272,7 +269,7 @@ impl LeaseBuilder {
         }
         // Two renewals fit into the time until the lease is given up, whatever interval is set.
         let max_interval = (self.duration / 3).min((safe_duration - stop_before) / 2);
-        let renew_every = self.renew_every.unwrap_or(max_interval).min(max_interval);
+        let renew_every = self.renew_every.unwrap_or(self.duration * 2 / 15).min(max_interval);
         let Self { jitter, claim_first, release_on_panic, .. } = *self;
         Ok(Terms { stop_before, renew_every, jitter, claim_first, release_on_panic })
     }

@@ -81,7 +81,7 @@ impl Client {
     /// # Errors
     /// The [errors common to all reads](crate#errors).
     pub fn watch(&self) -> WatchLeases {
-        WatchLeases { raw: self.raw_calls().clone(), request: WatchRequest::default(), requires_quorum: false }
+        WatchLeases { raw: self.raw_calls().clone(), request: WatchRequest::default() }
     }
 
     /// Creates a lease, or edits its labels, annotations and retention. This does not affect its holder.
@@ -208,7 +208,6 @@ impl IntoFuture for ListLeases {
 pub struct WatchLeases {
     raw: RawClient,
     request: WatchRequest,
-    requires_quorum: bool,
 }
 
 impl WatchLeases {
@@ -231,10 +230,6 @@ impl WatchLeases {
         send_initial(send_initial: bool) => request.send_initial = send_initial;
         /// Also returns renewals. Default: `false`.
         include_renewals(include: bool) => request.include_renewals = include;
-        /// Makes [`Watch::next`] fail with [`Error::NotApplied`] within 15 s after the watch loses contact with a
-        /// quorum, and return as soon as contact is restored. Default: `false`, so the watch uses any replica that
-        /// responds.
-        require_quorum(require: bool) => requires_quorum = require;
     }
 }
 
@@ -246,11 +241,7 @@ impl IntoFuture for WatchLeases {
         if self.request.all_namespaces {
             self.request.namespace.clear();
         }
-        Box::pin(async move {
-            let mut stream = self.raw.watch(self.request).await?;
-            stream.require_quorum(self.requires_quorum);
-            Ok(Watch { stream })
-        })
+        Box::pin(async move { Ok(Watch { stream: self.raw.watch(self.request).await? }) })
     }
 }
 
@@ -266,8 +257,9 @@ impl Watch {
     ///
     /// # Errors
     /// [`Error::Relist`] if the watch missed changes that have been compacted, or has reached another cluster, as after
-    /// a restore. List the leases again, and watch from the revision of that list. [`Error::NotApplied`] if no replica
-    /// responds within the request timeout. The next call then resumes from the same revision.
+    /// a restore. List the leases again, and watch from the revision of that list. [`Error::NotApplied`] within 15 s
+    /// after the watch loses contact with a quorum. The next call then resumes from the same revision, and returns as
+    /// soon as contact is restored.
     pub async fn next(&mut self) -> Result<Vec<LeaseEvent>, Error> {
         Ok(self.stream.next().await?.events.into_iter().map(convert::event).collect())
     }

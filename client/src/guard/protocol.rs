@@ -44,7 +44,7 @@ impl Kind {
 }
 
 pub(super) fn hello_line(process: &str, boot: &str, socket: &str) -> String {
-    format!("{}\n", json!({"v": 1, "process": process, "boot": boot, "socket": socket}))
+    format!("{}\n", json!({"v": 1, "process": process, "pid": std::process::id(), "boot": boot, "socket": socket}))
 }
 
 /// Returns the line that registers a request, or `None` if its names are so long that the cluster rejects it.

@@ -41,14 +41,18 @@ impl Cancellation {
     pub async fn cancelled(&self) {
         let mut fired = pin!(self.token.cancelled());
         // After a pause of the process, this future may be polled before any timer fires.
-        poll_fn(|context| if self.is_cancelled() { Poll::Ready(()) } else { fired.as_mut().poll(context) }).await;
+        poll_fn(|context| {
+            let _ = fired.as_mut().poll(context);
+            if self.is_cancelled() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
     }
 
     /// Returns whether the work must stop. It reads the clock, so it is correct on any thread, even while the runtime
     /// is blocked.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
-        self.hold.upgrade().is_some_and(|hold| hold.lost().is_some()) || self.token.is_cancelled()
+        self.hold.upgrade().is_some_and(|hold| hold.reveal_loss().is_some()) || self.token.is_cancelled()
     }
 }
 
@@ -72,9 +76,9 @@ mod tests {
             let clock = Arc::new(ManualClock::default());
             let hold = Arc::new(clock.hold(7, terms, Duration::from_secs(15)));
             let stop = Cancellation::of(&hold);
-            clock.advance(Duration::from_secs(14));
+            clock.advance(Duration::from_millis(9_900));
             assert!(!must_stop(&stop));
-            clock.advance(Duration::from_millis(900));
+            clock.advance(Duration::from_millis(100));
             assert!(must_stop(&stop) && hold.ended().is_cancelled());
         }
     }

@@ -113,7 +113,7 @@ impl Lease {
     /// Makes a success the result of work that has returned under the lease. Without failures to end, it would only
     /// cost the cluster memory.
     pub(crate) fn note_success(&self) {
-        if self.follows_failure && self.is_held() {
+        if self.follows_failure && self.hold.lost().is_none() {
             self.set_result(HoldResult::success());
         }
     }
@@ -168,7 +168,7 @@ impl Lease {
     /// act too late. Only the [fencing token](Lease::token) protects your resources in these cases.
     #[must_use]
     pub fn is_held(&self) -> bool {
-        !self.hold.until_give_up().is_zero()
+        self.lost_reason().is_none()
     }
 
     /// Waits until this process no longer holds the lease, and returns the reason. Later calls return the same reason
@@ -187,7 +187,7 @@ impl Lease {
     /// holds the lease.
     #[must_use]
     pub fn lost_reason(&self) -> Option<LostReason> {
-        self.hold.lost()
+        self.hold.reveal_loss()
     }
 
     /// Waits until a renewal reports that this process has been asked to yield. The lease is still held, and is renewed
@@ -317,12 +317,12 @@ impl Lease {
     }
 
     fn reporting(&self) -> impl Future<Output = ()> + use<> {
-        let ReleaseRequest { namespace, name, token, report, .. } = release_of(&self.hold);
+        let ReleaseRequest { namespace, name, token, report, result, .. } = release_of(&self.hold);
         let raw = self.raw.clone();
         async move {
             if report.is_some() {
                 // A failure only costs the report.
-                let _ = raw.report(v1::ReportRequest { namespace, name, token, report }).await;
+                let _ = raw.report(v1::ReportRequest { namespace, name, token, report, result }).await;
             }
         }
     }
@@ -372,6 +372,7 @@ impl Lease {
                 error.failure().metadata.get("reason").and_then(|name| v1::hold::EndReason::from_str_name(name));
             let reason = named.and_then(|reason| convert::end_reason(reason.into())).unwrap_or(EndReason::Other);
             self.end(LostReason::Ended { reason });
+            self.hold.reveal_loss();
         }
         completed.map(drop)
     }
@@ -384,6 +385,9 @@ impl Lease {
     /// the background, and [`Client::settled`](crate::Client::settled) waits for it.
     ///
     /// # Errors
+    /// [`Error::Refused`] with the reason `HOLD_ENDED` if the lease was lost, and no check or signal has told you so.
+    /// The last step of your work may then have run beside another holder.
+    ///
     /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirms the request within the request
     /// timeout. The lease then expires within its duration. If it was lost because renewals failed, the SDK retries the
     /// release in the background until a replica responds.
@@ -414,8 +418,25 @@ impl Lease {
         self.begin_release(release_of(&self.hold)).spawn()
     }
 
+    /// Releases a lease that has protected no work, so that a loss is no failure.
+    pub(crate) async fn release_without_work(&self) -> Result<(), Error> {
+        self.finish_release(self.begin_release(release_of(&self.hold))).await.map(drop)
+    }
+
     async fn send_release(&self, request: ReleaseRequest) -> Result<(), Error> {
+        let unknown_loss = self.hold.reveal_unknown_loss();
         let release = self.begin_release(request);
+        let was_held = release.was_held;
+        let why = match (unknown_loss, self.finish_release(release).await) {
+            (Some(reason), _) => reason.to_string(),
+            (None, Ok(Released::Before)) if was_held => "the cluster had ended it".to_owned(),
+            (None, released) => return released.map(drop),
+        };
+        let call = format!("release {}/{}", self.namespace(), self.name());
+        Err(Error::hold_ended(call, format!("the lease was lost before its release: {why}")))
+    }
+
+    async fn finish_release(&self, release: Release) -> Result<Released, Error> {
         let mut unfinished = UnfinishedRelease(Some(release.clone()));
         let released = release.send().await;
         unfinished.0 = None;
@@ -468,22 +489,22 @@ struct Release {
 }
 
 impl Release {
-    async fn send(self) -> Result<(), Error> {
+    async fn send(self) -> Result<Released, Error> {
         let released = self.registration.end_if_released(self.raw.release_hedged(self.request.clone()).await);
         if self.was_held && matches!(released, Ok(Released::Before)) {
             let ReleaseRequest { namespace, name, token, .. } = &self.request;
-            tracing::warn!(target: "tenure_client::lease", namespace, name, token, "the lease had ended before its release, so it was probably lost");
+            tracing::warn!(target: "tenure_client::lease", namespace, name, token, "the lease was lost before its release");
         }
         if self.is_given_up && is_unanswered(&released) {
             release_until_answered(&self.raw, self.request, Duration::ZERO);
         }
-        released.map(drop)
+        released
     }
 
     fn spawn(self) -> Option<JoinHandle<Result<(), Error>>> {
         let runtime = Handle::try_current().ok()?;
         let cleanups = self.raw.transport().cleanups.clone();
-        Some(cleanups.spawn_on(self.send(), &runtime))
+        Some(cleanups.spawn_on(async { self.send().await.map(drop) }, &runtime))
     }
 }
 

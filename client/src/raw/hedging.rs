@@ -507,8 +507,8 @@ mod tests {
     fn hold_is_hedged_at_half_of_its_time_and_slow_answers_at_most_double_its_attempts() {
         let millis = Duration::from_millis;
         let delays = |left, interval| Urgency::of_holds(millis(left), millis(interval)).hedge_delays(millis(left));
-        assert_eq!(delays(9_720, 5_000), [millis(4_860), millis(7_500)], "a lock of 15 s");
-        assert_eq!(delays(8_000, 2_000), [millis(4_000), millis(6_000)], "an election of 15 s");
+        assert_eq!(delays(9_720, 5_000), [millis(4_860), millis(7_500)], "a heartbeat of 15 s");
+        assert_eq!(delays(8_000, 2_000), [millis(4_000), millis(6_000)], "a lock or an election of 15 s");
         assert_eq!(delays(3_000, 5_000), [millis(1_500), millis(7_500)], "after a late answer");
     }
 

@@ -22,7 +22,7 @@ use crate::{
 /// The longest silence of a stream that works. Bookmarks come every 5 s, so a stream that is silent for longer
 /// is dead, whatever its connection says.
 const MAX_SILENCE: Duration = Duration::from_secs(8);
-/// The time to find another replica before a watch that requires a quorum reports that it has lost contact.
+/// The time to find another replica before a watch reports that it has lost contact.
 const REPORT_DELAY: Duration = Duration::from_secs(5);
 /// The pause after a replica has said that it is stale.
 const STALE_DELAY: Duration = Duration::from_millis(200);
@@ -37,7 +37,6 @@ pub struct WatchStream {
     fresh: bool,
     /// The time of the last message.
     heard: Readings,
-    requires_quorum: bool,
     /// Set from an error until the next response.
     is_out_of_contact: bool,
     retry: Retry,
@@ -85,7 +84,6 @@ impl WatchStream {
             stream: None,
             fresh: true,
             heard,
-            requires_quorum: false,
             is_out_of_contact: false,
             retry,
             seen,
@@ -93,13 +91,6 @@ impl WatchStream {
             initial: Vec::new(),
             ready: VecDeque::new(),
         }
-    }
-
-    /// Makes [`next`](Self::next) fail with [`Error::NotApplied`] within 15 s after the watch loses contact with a
-    /// quorum, and return a response as soon as contact is restored. By default, the watch uses any replica that
-    /// responds.
-    pub fn require_quorum(&mut self, require: bool) {
-        self.requires_quorum = require;
     }
 
     /// Returns the revision up to which all events have been returned.
@@ -113,9 +104,8 @@ impl WatchStream {
     ///
     /// # Errors
     /// [`Error::Relist`] if the watch missed changes that have been compacted, or has reached another cluster.
-    /// [`Error::NotApplied`] if no replica responds within the request timeout. The next call then resumes from the
-    /// same revision. A watch with only one endpoint waits indefinitely once its replica has reported that it lost the
-    /// quorum.
+    /// [`Error::NotApplied`] within 15 s after the watch loses contact with a quorum. The next call then resumes from
+    /// the same revision, and returns as soon as contact is restored.
     pub async fn next(&mut self) -> Result<WatchResponse, Error> {
         loop {
             if let Some(answer) = self.ready.pop_front() {
@@ -131,7 +121,7 @@ impl WatchStream {
             } else {
                 self.retry.later_answer(self.retry.rest_of(MAX_SILENCE, self.heard), next_message(stream)).await
             };
-            let is_stale = self.requires_quorum && answer.as_ref().is_ok_and(|answer| answer.stale);
+            let is_stale = answer.as_ref().is_ok_and(|answer| answer.stale);
             let answer = if is_stale { Err(self.stale_failure()) } else { answer };
             match answer {
                 Ok(answer) => {
@@ -150,7 +140,7 @@ impl WatchStream {
                 Err(failure) => {
                     self.stream = None;
                     if !self.fresh {
-                        self.retry.restart(self.time_to_resume(&failure));
+                        self.retry.restart(self.transport.request_timeout.min(REPORT_DELAY));
                     }
                     self.after(failure).await?;
                 }
@@ -177,24 +167,6 @@ impl WatchStream {
         Ok(())
     }
 
-    /// Returns the time in which a stream that has worked must be replaced.
-    fn time_to_resume(&self, failure: &Failure) -> Duration {
-        if self.requires_quorum {
-            self.transport.request_timeout.min(REPORT_DELAY)
-        } else if failure.reason.as_deref() == Some("NO_RAFT_LEADER") {
-            // The watch must outlast a lost quorum. A balancer may have no ready replica for it, and all others may be silent.
-            let others = u32::try_from(self.transport.endpoints.len() - 1).unwrap_or(u32::MAX);
-            let round = if others == 0 {
-                Duration::MAX
-            } else {
-                self.transport.attempt_timeout.saturating_mul(2).saturating_mul(others)
-            };
-            self.transport.request_timeout.saturating_add(round)
-        } else {
-            self.transport.request_timeout
-        }
-    }
-
     fn stale_failure(&self) -> Failure {
         let failure = self.retry.failure(&Status::unavailable("the replica has no contact with a quorum"));
         Failure { reason: Some("NO_RAFT_LEADER".into()), retry_after: Some(STALE_DELAY), ..failure }
@@ -203,7 +175,7 @@ impl WatchStream {
     fn take(&mut self, mut answer: WatchResponse) {
         // A resumed stream has one response before it replays what was missed.
         let has_caught_up = answer.header.as_ref().is_none_or(|header| answer.bookmark >= header.revision);
-        let ends_outage = has_caught_up && std::mem::take(&mut self.is_out_of_contact) && self.requires_quorum;
+        let ends_outage = has_caught_up && std::mem::take(&mut self.is_out_of_contact);
         if self.request.send_initial && self.seen == 0 {
             self.initial.append(&mut answer.events);
             if answer.bookmark != 0 {

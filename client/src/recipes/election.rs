@@ -141,8 +141,7 @@ impl ElectionBuilder {
         /// queue after one. Default: 1.
         health_check_failures(failures: u32) => check_failures = failures;
         /// Sets whether `tenure guard` ends the lease as soon as this process dies, provided that `TENURE_GUARD` is
-        /// set. Disable this if the lease protects something that outlives the process, such as a child process or an
-        /// address. Default: `true`.
+        /// set. Disable this if the lease protects something that outlives the process, such as an address. Default: `true`.
         guarded(guarded: bool) => guarded = guarded;
     }
 
@@ -246,32 +245,16 @@ impl LeaderElection {
         &self.holder
     }
 
-    /// Waits until this process is elected, for `tenure elect`, which supervises its own terms. It ignores the health
-    /// check and the callbacks, and retries rejected credentials for two minutes.
-    ///
-    /// # Errors
-    /// The errors of [`RunError::Campaign`](crate::RunError::Campaign).
-    #[doc(hidden)]
-    pub async fn acquire_unsupervised(&self) -> Result<Lease, Error> {
-        // Kubernetes needs up to about 90 s to update a mounted secret.
-        let elected = self.wait_until_elected(Duration::from_mins(2)).await?;
-        Ok(elected.lease.releasing_after_loss(true))
-    }
-
-    /// Campaigns. Once the cluster has accepted this candidate, rejected credentials are retried for `credential_wait`.
-    /// Dropping the future withdraws the candidate.
-    pub(super) async fn wait_until_elected(&self, credential_wait: Duration) -> Result<Elected, Error> {
+    /// Campaigns. Once the cluster has accepted this candidate, rejected credentials are retried. Dropping
+    /// the future withdraws the candidate.
+    pub(super) async fn wait_until_elected(&self) -> Result<Elected, Error> {
         let mut attempt = self.lease().wait_forever().begin()?;
         let campaign = self.tracker.begin_campaign();
-        let clock = &self.client.transport().clock;
-        let mut rejected_since = None;
         loop {
             let step = attempt.next().await;
             campaign.note_response(step.as_ref().err());
             let is_rejected = step.as_ref().is_err_and(|error| error.failure().code == Code::Unauthenticated);
-            rejected_since = is_rejected.then(|| rejected_since.unwrap_or_else(|| clock.readings()));
-            let awaits_credentials = campaign.was_accepted()
-                && rejected_since.is_some_and(|since| clock.readings().elapsed_max(since) < credential_wait);
+            let awaits_credentials = is_rejected && campaign.was_accepted();
             match step {
                 Ok(Step::Held(lease)) => {
                     let running = campaign.elected(lease.hold());

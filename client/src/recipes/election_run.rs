@@ -46,6 +46,7 @@ impl LeaderElection {
     /// [`RunError::Work`] if the work fails while this process is the leader. The lease is then released with a failure
     /// result. A failure after a loss or a yield request is only logged. [`RunError::Panicked`] if the work panics,
     /// [`RunError::StillRunning`] if it cannot be stopped, and [`RunError::Campaign`] if the campaign cannot succeed.
+    /// [`RunError::Lost`] if the work has finished or shut down, and only the release has revealed that the lease was lost.
     pub async fn run_until<Work>(
         &self,
         shutdown: impl IntoFuture<Output = ()>,
@@ -68,6 +69,11 @@ impl LeaderElection {
                 () = supervisor.shutdown.requested() => break,
                 elected = campaign => elected.map_err(RunError::Campaign)?,
             };
+            // The shutdown may have been requested while the grant was being handled.
+            if supervisor.shutdown.is_requested().await {
+                elected.lease.release_unused();
+                break;
+            }
             last_work = Arc::downgrade(&elected.running);
             let then = supervisor.run_term(elected, &mut work).await;
             self.call_on_stopped().await;
@@ -87,7 +93,7 @@ impl LeaderElection {
                 biased;
                 // Dropping the campaign leaves the queue.
                 () = health.failed() => {}
-                elected = self.wait_until_elected(Duration::MAX) => return elected,
+                elected = self.wait_until_elected() => return elected,
             }
         }
     }

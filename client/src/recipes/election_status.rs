@@ -44,7 +44,7 @@ pub struct ElectionStatus {
     pub remaining: Duration,
     /// The number of times that the candidate has been elected.
     pub terms: u64,
-    /// Why the last campaign attempt failed. It is cleared when the candidate is queued or elected.
+    /// Why the last campaign attempt or resignation failed. It is cleared when the candidate is queued or elected.
     pub last_error: Option<Error>,
     /// Whether this candidate is [guarded](crate::ElectionBuilder::guarded) and `tenure guard` has accepted this
     /// process, so that a successor takes over as soon as it dies. The SDK connects to the guard on its first request.
@@ -113,6 +113,10 @@ impl Tracker {
     pub(super) fn begin_campaign(&self) -> Campaign<'_> {
         self.lock().campaigns += 1;
         Campaign(self)
+    }
+
+    pub(super) fn note_error(&self, error: Error) {
+        self.lock().last_error = Some(error);
     }
 
     pub(super) fn begin_unhealthy(&self) -> Unhealthy<'_> {

@@ -28,6 +28,7 @@ const DEFAULT_DURATION: Duration = Duration::from_secs(40);
 const JITTER: f64 = 0.04;
 /// The longest pause after an error, before the next attempt.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_STOP_BEFORE: Duration = Duration::from_millis(250);
 
 /// The settings of a [`Heartbeat`], created by [`Client::heartbeat`]. The defaults match the kubelet.
 #[derive(Clone, Debug)]
@@ -105,7 +106,7 @@ impl HeartbeatBuilder {
     }
 
     /// Sets whether `tenure guard` ends the lease as soon as this process dies, provided that `TENURE_GUARD` is set.
-    /// Disable this if the lease protects something that outlives the process, such as a child process or an address.
+    /// Disable this if the lease protects something that outlives the process, such as an address.
     /// Default: `true`.
     pub fn guarded(mut self, guarded: bool) -> Self {
         self.lease = self.lease.guarded(guarded);
@@ -118,7 +119,9 @@ impl HeartbeatBuilder {
     /// [`Error::Misuse`] if the durations are inconsistent. [`Heartbeat::status`] reports all other errors.
     pub fn start(self) -> Result<Heartbeat, Error> {
         let renew_every = self.renew_every.unwrap_or(self.duration / 4);
-        let lease = self.lease.duration(self.duration).renew_every(renew_every).jitter(JITTER);
+        // A heartbeat protects no work, so it needs almost no time to stop.
+        let stop_before = (self.duration / 20).min(MAX_STOP_BEFORE);
+        let lease = self.lease.duration(self.duration).stop_before(stop_before).renew_every(renew_every).jitter(JITTER);
         // Only checks the settings.
         lease.clone().begin()?;
         let stop = CancellationToken::new();
@@ -249,7 +252,7 @@ impl Task {
             tokio::select! {
                 () = stop.cancelled() => {
                     lease.hold().note_closing();
-                    let released = lease.release().await;
+                    let released = lease.release_without_work().await;
                     self.status.send_replace(HeartbeatStatus::Stopped(None));
                     return released;
                 }

@@ -76,26 +76,27 @@ impl LeaderWatch {
     /// future loses nothing.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if no replica responds within the request timeout. The leader is then unknown, and the
-    /// next call retries. [`LeaderWatch::next_state`] retries automatically, and also reports a lost quorum.
+    /// [`Error::NotApplied`] within 15 s after the watch loses contact with a quorum. The leader is then unknown. The
+    /// next call retries, and returns the current leader even if that has not changed. [`LeaderWatch::next_state`]
+    /// retries automatically.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
-        self.next_leader(false).await
-    }
-
-    async fn next_leader(&mut self, requires_quorum: bool) -> Result<Option<Leader>, Error> {
         loop {
             if let Some(leader) = self.ready.pop_front() {
                 self.is_unknown = false;
                 return Ok(leader);
             }
-            self.stream.require_quorum(requires_quorum);
             let answer = match self.stream.next().await {
                 Ok(answer) => answer,
                 Err(Error::Relist(_)) => {
                     self.reopen().await?;
                     continue;
                 }
-                Err(error) => return Err(error),
+                Err(error) => {
+                    // A resumed watch would be silent if nothing has changed. A new one starts with a linearizable read.
+                    self.reopen().await?;
+                    self.last = LastSeen { duration: self.last.duration, ..LastSeen::default() };
+                    return Err(error);
+                }
             };
             if self.cluster_id != self.stream.cluster_id() {
                 self.stream.cluster_id().clone_into(&mut self.cluster_id);
@@ -127,14 +128,11 @@ impl LeaderWatch {
     /// missing.
     pub async fn next_state(&mut self) -> Result<LeaderState, Error> {
         loop {
-            let error = match self.next_leader(true).await {
+            let error = match self.next().await {
                 Ok(leader) => return Ok(leader.map_or(LeaderState::Vacant, LeaderState::Led)),
                 Err(error) if error.is_retryable() || error.failure().wrong_setting => error,
                 Err(error) => return Err(error),
             };
-            // A resumed watch would be silent if nothing has changed. A new one starts with a linearizable read.
-            self.reopen().await?;
-            self.last = LastSeen { duration: self.last.duration, ..LastSeen::default() };
             if !std::mem::replace(&mut self.is_unknown, true) {
                 return Ok(LeaderState::Unknown(error));
             }

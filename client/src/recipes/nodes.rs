@@ -106,7 +106,6 @@ pub struct NodeChange {
 pub struct NodesBuilder {
     raw: RawClient,
     request: WatchRequest,
-    requires_quorum: bool,
 }
 
 impl Client {
@@ -116,7 +115,7 @@ impl Client {
     pub fn nodes(&self) -> NodesBuilder {
         let request =
             WatchRequest { namespace: NODES_NAMESPACE.to_owned(), send_initial: true, ..WatchRequest::default() };
-        NodesBuilder { raw: self.raw_calls().clone(), request, requires_quorum: false }
+        NodesBuilder { raw: self.raw_calls().clone(), request }
     }
 }
 
@@ -129,9 +128,6 @@ impl NodesBuilder {
         /// Includes only the nodes that match this Kubernetes label selector, such as `zone=a,tier in (web,db)`.
         /// Default: all nodes.
         selector(selector: impl Into<String>) => request.label_selector = selector.into();
-        /// Makes [`NodeChanges::next`] fail within 15 s after it loses contact with a quorum. A view always reports
-        /// this in [`NodesView::error`]. Default: `false`, so the watch uses any replica that responds.
-        require_quorum(require: bool) => requires_quorum = require;
     }
 
     /// Lists the nodes, and keeps watching them in the background.
@@ -140,7 +136,7 @@ impl NodesBuilder {
     /// [`Error::Misuse`] if the selector is invalid, and [`Error::NotApplied`] if no replica responds within the
     /// request timeout.
     pub async fn watch(self) -> Result<Nodes, Error> {
-        let (feed, first) = self.require_quorum(true).open().await?;
+        let (feed, first) = self.open().await?;
         let mut known = Known::default();
         known.take(first, |_, _| ());
         let (sender, known) = watch::channel(known);
@@ -170,13 +166,7 @@ impl NodesBuilder {
         if self.request.all_namespaces {
             self.request.namespace.clear();
         }
-        let mut feed = Feed {
-            raw: self.raw,
-            request: self.request,
-            requires_quorum: self.requires_quorum,
-            stream: None,
-            failed: false,
-        };
+        let mut feed = Feed { raw: self.raw, request: self.request, stream: None, failed: false };
         let first = feed.next().await?;
         Ok((feed, first))
     }
@@ -247,7 +237,7 @@ impl NodeChanges {
     /// cancel safe: dropping the future loses nothing.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if no replica responds within the request timeout. The next call retries.
+    /// [`Error::NotApplied`] within 15 s after the watch loses contact with a quorum. The next call retries.
     pub async fn next(&mut self) -> Result<Vec<NodeChange>, Error> {
         let mut changes = Vec::new();
         while changes.is_empty() {
@@ -275,7 +265,6 @@ struct News {
 struct Feed {
     raw: RawClient,
     request: WatchRequest,
-    requires_quorum: bool,
     stream: Option<WatchStream>,
     /// Set if the next attempt has to wait first.
     failed: bool,
@@ -292,7 +281,6 @@ impl Feed {
                 Some(stream) => stream,
                 none => none.insert(self.raw.watch(self.request.clone()).await?),
             };
-            stream.require_quorum(self.requires_quorum);
             let whole = stream.revision() == 0;
             match stream.next().await {
                 Ok(answer) => return Ok(News { events: answer.events, whole, revision: stream.revision() }),

@@ -227,7 +227,7 @@ impl RunAttempt {
         match self.uncompleted.0.take() {
             Some(run) => {
                 run.hold().omit_report();
-                run.release().await
+                run.release_without_work().await
             }
             None => self.attempt.give_up().await,
         }

@@ -81,7 +81,11 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
             guard.releases_after_loss = false;
             lease.hold().end_deadline();
         } else if decision.release {
-            self.resign(lease).await;
+            if let Err(lost) = self.resign(lease).await
+                && decision.then != Then::Campaign
+            {
+                return Err(decision.error.unwrap_or(RunError::Lost(lost)));
+            }
         } else {
             lease.report_without_release().await;
         }
@@ -148,20 +152,26 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
         }
     }
 
-    async fn resign(&self, lease: &Lease) {
+    /// Fails only if the release reveals a loss.
+    async fn resign(&self, lease: &Lease) -> Result<(), Error> {
         if lease.hold().is_given_up() {
             // The program hears of the loss now, and not when the outage is over.
             lease.release_in_background();
         } else if lease.lost_reason().is_none_or(|reason| reason.awaits_release())
             && let Err(error) = lease.release().await
         {
+            if error.reason() == Some("HOLD_ENDED") {
+                return Err(error);
+            }
             tracing::warn!(
                 target: "tenure_client::election",
                 election = self.election.name,
                 %error,
                 "cannot resign; the lease is left to expire"
             );
+            self.election.tracker.note_error(error);
         }
+        Ok(())
     }
 }
 
@@ -220,6 +230,11 @@ impl<F: Future<Output = ()>> Shutdown<F> {
             future.await;
             self.0 = None;
         }
+    }
+
+    pub(super) async fn is_requested(&mut self) -> bool {
+        let mut requested = pin!(self.requested());
+        poll_fn(|context| Poll::Ready(requested.as_mut().poll(context).is_ready())).await
     }
 }
 
@@ -303,6 +318,10 @@ pub enum RunError {
     /// namespace.
     #[error(transparent)]
     Campaign(Error),
+    /// The work has finished or shut down, but the release has revealed that the lease was lost before. Another leader may have
+    /// worked at the same time.
+    #[error(transparent)]
+    Lost(Error),
     /// The work panicked with this message.
     #[error("the leader's work panicked: {0}")]
     Panicked(String),

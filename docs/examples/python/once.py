@@ -13,7 +13,7 @@ def report(token: int) -> int:
 
 # All machines name the same due time, which usually comes from your scheduler.
 due = datetime.now(timezone.utc).replace(hour=0, minute=0, second=0)
-with tenure.Client() as client, client.once("daily-report", due=due, release_on_error=False) as run:
+with tenure.Client() as client, client.once("daily-report", due=due) as run:
     if run:  # The end of the block completes the run, unless it raises.
         run.set_next_due(due + timedelta(days=1))  # The job is overdue if nobody makes that run.
         rows = report(run.token)

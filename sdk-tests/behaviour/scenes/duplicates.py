@@ -47,6 +47,19 @@ def copy_of_a_proxy_changes_nothing(stage: Stage, write: str) -> None:
     check()
 
 
+@scene("duplicated")
+def copy_of_a_release_is_no_loss(stage: Stage) -> None:
+    replica, name = stage.world.plain, stage.lease_name()
+    back = stage.relay(replica)
+    driver = stage.connected(stage.url(stage.duplicating_relay(back, replica).host))
+    driver.must("acquire", name=name, duration_ms=LONG_MS)
+    rival = stage.rival(name, "next")
+    with back.delaying_requests():
+        driver.send("release", name=name)
+        rival.expect_granted()
+    driver.success("release")
+
+
 @scene("unanswered", ["yield", "revoke"])
 def retry_changes_nothing(stage: Stage, write: str) -> None:
     relays = stage.relays(2)

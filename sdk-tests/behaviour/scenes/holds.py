@@ -4,14 +4,17 @@
   it, or with another name, the acquire fails. A campaign refuses it, and says `reclaim`; Rust's elections have no such
   option.
 - `logged-loss`: A revoked lease is logged with its token, whether a renewal or only the release reveals that.
+- `unseen-loss`: A release fails if the lease was lost and the program has not been told, and otherwise succeeds.
 - `ended-context`: After `release`, after `close`, and after both, the lease is free long before its end.
 """
 
 from __future__ import annotations
 
+import time
+
 from waiting import until
 
-from ..checks import expect
+from ..checks import expect, expect_equal, expect_named
 from ..stage import HOLD, LONG_MS, Stage, scene
 
 RELEASE_TIMEOUT = 15
@@ -25,8 +28,36 @@ def loss_is_logged(stage: Stage, revealed_by: str) -> None:
     fields = {"token": token, "holderIsDead": revealed_by == "release"}
     stage.world.plain.post(f"namespaces/default/leases/{name}/revoke", fields)
     if revealed_by == "release":
-        driver.must("release", name=name)
+        driver.must_fail("release", name=name)
     until(lambda: str(token) in driver.warnings() and "lost" in driver.warnings(), "the loss is logged")
+
+
+@scene("unseen-loss", ["acquire", "campaign"], ["revoke", "release"])
+def release_fails_if_only_it_reveals_the_loss(stage: Stage, do: str, end: str) -> None:
+    replica, name = stage.world.plain, stage.lease_name()
+    driver = stage.connected(stage.direct(replica))
+    # No renewal is due during the case.
+    token = driver.must(do, name=name, duration_ms=10 * LONG_MS)["token"]
+    fields = {"token": token, "holderIsDead": True} if end == "revoke" else {"token": token}
+    replica.post(f"namespaces/default/leases/{name}/{end}", fields)
+    rival = stage.rival(name, "next")
+    rival.expect_granted()
+    # A release that comes at the same moment as the program's own could be a proxy's copy of it.
+    time.sleep(2)
+    expect_named(driver.must_fail("release", name=name), "(lost|no longer held)")
+    expect(replica.lease(name)["holder"] == "next", "the release has ended the next hold")
+
+
+@scene("unseen-loss", [True, False])
+def release_fails_after_a_loss_only_if_the_program_has_not_asked(stage: Stage, has_asked: bool) -> None:
+    replica, name = stage.world.plain, stage.lease_name()
+    driver = stage.connected(stage.direct(replica))
+    token = driver.must("acquire", name=name, duration_ms=HOLD * 1000)["token"]
+    replica.post(f"namespaces/default/leases/{name}/revoke", {"token": token, "holderIsDead": True})
+    until(lambda: str(token) in driver.warnings(), "a renewal reveals the loss")
+    if has_asked:
+        expect(not driver.must("held", name=name)["held"], "a lost lease is held")
+    expect_equal(driver.ask("release", name=name)["ok"], has_asked, "the success of the release")
 
 
 @scene("reclaim")

@@ -1,6 +1,7 @@
 """Observers name only a holder that can still renew, in the cluster that they reach now.
 
 - `no-leader`: A revoked or quarantined lease has no leader, and is no ready node.
+- `lost-contact`: A plain watch reports within 15 s that its only replica has fallen silent.
 - `other-cluster`: If the address leads to another cluster, observers and node lists list again, and a plain watch says
   that its caller must. That cluster may be older or newer, or have the same revisions under another id.
 """
@@ -69,6 +70,17 @@ def holder_that_cannot_renew_is_not_shown(stage: Stage, state: str) -> None:
     _expect_ready(driver, other, name)
     _expect_seen(driver, "leader", "")
     expect_equal(driver.must("leader", name=name)["holder"], "", "the leader")
+
+
+@scene("lost-contact")
+def plain_watch_reports_silence(stage: Stage) -> None:
+    relay, name = stage.relay(stage.world.plain), stage.lease_name()
+    driver = stage.connected(stage.url(relay.host), discovery=False)
+    driver.must("follow", what="events", name=name)
+    _acquire(stage.world.plain, "default", name, "first")
+    _expect_seen(driver, "events", "watching")
+    relay.freeze()
+    until(lambda: str(_seen(driver, "events")).startswith("failed"), "the watch reports lost contact", 15)
 
 
 @scene("other-cluster", ["older", "newer"])

@@ -2,11 +2,11 @@
 
 - `late-answers`: All replicas answer late, and no lease is lost.
   - By 3 s, with one URL or three, no renewal is sent twice. With one, no connection is made.
-  - By 4.5 s and by 6 s, with one URL or three, a renewal is sent at most twice. The losing connections are closed.
+  - By 4.5 s, with one URL or three, a renewal is sent at most twice. The losing connections are closed.
 - `frozen-replica`: No lease is lost if one or two of three replicas freeze, or if the connection to the only URL
   becomes a black hole. A hedge that the others refuse at first does not go back to the frozen one.
 - `answered-attempt`: Only one attempt is answered: the first after its hedge was sent, or else the hedge. The lease is
-  held for its duration from the sending of that attempt, and no longer.
+  held for two thirds of its duration from the sending of that attempt, and no longer.
 """
 
 from __future__ import annotations
@@ -22,12 +22,14 @@ from ..renewals import Attempt, Fault, Renewals, freezing, sleep_until
 from ..rival import SOON
 from ..stage import Stage, scene
 
-# All times are seconds. A renewal is hedged after 4.9 s.
+# All times are seconds. A renewal is hedged after 4 s.
 DURATION = 15
-INTERVAL = DURATION / 3
-BEFORE_HEDGE, NEAR_HEDGE, AFTER_HEDGE = 3, 4.5, 6
+INTERVAL = DURATION * 2 / 15
+# The time from sending a renewal until the holder must stop.
+RELIABLE = DURATION * 2 / 3
+BEFORE_HEDGE, AFTER_HEDGE = 3, 4.5
 # This is shorter than the time after which SDKs close idle connections.
-CLOSED_WITHIN = 2 * INTERVAL + 2
+CLOSED_WITHIN = 12
 
 
 def expect_held(stage: Stage, driver: Driver, holder: Renewals, when: str) -> None:
@@ -40,7 +42,7 @@ def expect_held(stage: Stage, driver: Driver, holder: Renewals, when: str) -> No
 @scene("late-answers")
 def late_answer_counts_and_at_most_doubles_the_load(stage: Stage) -> None:
     driver, holders = stage.driver(), {}
-    for delay in BEFORE_HEDGE, NEAR_HEDGE, AFTER_HEDGE:
+    for delay in BEFORE_HEDGE, AFTER_HEDGE:
         for urls in 1, 3:
             holders[delay, urls] = holder = stage.holder(driver, stage.relays(urls), DURATION)
             for relay in holder.relays:
@@ -125,12 +127,12 @@ def deadline_counts_from_its_sending(stage: Stage) -> None:
     hedge = stage.holder(driver, stage.relays(3), DURATION)
     hedge.fault = answering_only(2, 0)
 
-    sleep_until(first.began + DURATION)
+    sleep_until(first.began + RELIABLE)
     expect(driver.must("held", name=first.name)["held"], "the first answer has not counted after a hedge")
     expect(min(len(first.attempts), len(hedge.attempts)) > 1, "a silent renewal was not hedged")
-    sleep_until(first.attempts[0].arrived + DURATION)
+    sleep_until(first.attempts[0].arrived + RELIABLE)
     expect(not driver.must("held", name=first.name)["held"], "the hold outlasts what its answered attempt allows")
-    sleep_until(hedge.attempts[0].arrived + DURATION)
+    sleep_until(hedge.attempts[0].arrived + RELIABLE)
     expect(driver.must("held", name=hedge.name)["held"], "the answer to a hedge has counted from the first attempt")
-    sleep_until(hedge.attempts[1].arrived + DURATION)
+    sleep_until(hedge.attempts[1].arrived + RELIABLE)
     expect(not driver.must("held", name=hedge.name)["held"], "the hold outlasts what its answered hedge allows")

@@ -3,7 +3,7 @@
 - `result`: A release and a completion send the result that the program has set, and `get` shows it with the failures in
   a row. A long message is cut.
 - `exception`: The block form reports a success, or a failure with the type of the exception and without its text, also
-  with `at_most_once`. Cancelled work has no result. In Rust the exception is a panic, and a release after
+  with `at_most_once`. Cancelled work has no result of its own. In Rust the exception is a panic, and a release after
   `at_most_once` is a success.
 - `success`: Work that returns under its lease ends the failures in a row, also after a request to yield, and also as a
   run with `at_most_once` that names its next due time. After a loss it has no result, and a lease without failures
@@ -24,10 +24,12 @@ from ..driver import Driver, Json
 from ..rival import SOON, expect_free
 from ..stage import HOLD, LONG_MS, Stage, scene
 from ..world import Replica
-from .runs import due, expect_done, text
+from .runs import due, expect_done, failing, text
 from .shards import LASTING, expect_undisturbed, take
 
 FAILURE: Json = {"fail": True, "code": 42, "message": "disk full"}
+# In these SDKs, work that stops early throws, so its lease is left to expire.
+THROWING = ("js", "java")
 SUCCESS: Json = {"fail": False, "code": 0, "message": ""}
 
 
@@ -66,11 +68,13 @@ def block_tells_the_type_of_its_exception_and_never_the_text(stage: Stage) -> No
     driver = stage.connected(stage.direct(replica))
     for at_most_once in False, True:
         name = stage.lease_name()
-        driver.must("run_once", name=name, at_most_once=at_most_once, cancel=True, **due(1))
+        driver.must("run_once", name=name, at_most_once=at_most_once, cancel=True, **{**due(1), "duration_ms": 5000})
         # Rust has no block, so it takes any release of a run that was completed first for a success.
         cancelled: Json | None = {} if at_most_once and stage.sdk == "rust" else None
+        if stage.sdk in THROWING and not at_most_once:
+            cancelled = {"failed": True, "message": "the hold has expired"}
         expect_equal(last_result(replica, name), cancelled, "the result of cancelled work")
-        driver.must("run_once", name=name, at_most_once=at_most_once, fail=True, **due(2))
+        driver.must("run_once", name=name, at_most_once=at_most_once, **failing(2))
         result = last_result(replica, name) or {}
         expect(result.get("failed"), f"work that fails has the result {result}")
         expect_named(result["message"], "panic" if stage.sdk == "rust" else "WorkFailed")
@@ -83,6 +87,17 @@ def failures(replica: Replica, name: str) -> int:
     """Waits for the end of the newest hold, and returns the failures in a row."""
     expect_free(replica, name)
     return int(replica.lease(name).get("results", {}).get("failures", 0))
+
+
+@scene("exception")
+def failure_is_recorded_while_the_lease_is_left_to_expire(stage: Stage) -> None:
+    replica, name = stage.world.plain, stage.lease_name()
+    driver = stage.connected(stage.direct(replica))
+    driver.must("run_once", name=name, fail=True, **due(1))
+    until(lambda: replica.lease(name).get("results", {}).get("failures") == 1, "the failure is recorded", SOON)
+    # Python's block releases as a mutex does, Go's work returns its error, and the Rust driver asks for a release.
+    is_left = stage.sdk in THROWING
+    expect_equal(replica.lease(name)["state"], "HELD" if is_left else "FREE", "the state after the failure")
 
 
 def fail_once(driver: Driver, name: str) -> None:
@@ -127,7 +142,7 @@ def run_that_names_the_next_one_ends_the_failures(stage: Stage) -> None:
     driver = stage.connected(stage.direct(replica))
     for at_most_once in False, True:
         name = stage.lease_name()
-        driver.must("run_once", name=name, at_most_once=at_most_once, fail=True, **due(1))
+        driver.must("run_once", name=name, at_most_once=at_most_once, **failing(1))
         expect_equal(failures(replica, name), 1, f"the failures with {at_most_once=}")
         driver.must("run_once", name=name, at_most_once=at_most_once, next_due_ms=due(3)["due_ms"], **due(2))
         seen = last_result(replica, name), failures(replica, name)
@@ -140,7 +155,7 @@ def run_that_is_not_repeated_names_the_next_one_although_it_fails(stage: Stage) 
     driver = stage.connected(stage.direct(replica))
     for at_most_once in False, True:
         name = stage.lease_name()
-        driver.must("run_once", name=name, at_most_once=at_most_once, fail=True, next_due_ms=due(2)["due_ms"], **due(1))
+        driver.must("run_once", name=name, at_most_once=at_most_once, next_due_ms=due(2)["due_ms"], **failing(1))
         expect_equal(failures(replica, name), 1, f"the failures with {at_most_once=}")
         expect_done(replica, name, 1 if at_most_once else None)
         named = None if stage.sdk == "rust" else text(2)

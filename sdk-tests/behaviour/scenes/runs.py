@@ -3,9 +3,9 @@
 - `once`: A run has its due time without the fraction of a second, and stays held after `complete`. That due time and
   earlier ones then give no run. A call stands by while another holds the lease: it gets the run after a release, and
   none after a completion. The end of its wait is a failure.
-- `once-block`: The block form completes and releases after work that ends normally, and only releases after work that
-  fails. With `at_most_once` the run is done before the program gets it. `complete` fails after a revocation, and the
-  run is then lost and not done.
+- `once-block`: The block form completes and releases after work that ends normally, and does not complete after work
+  that fails. With `at_most_once` the run is done before the program gets it. `complete` fails after a revocation,
+  and the run is then lost and not done.
 - `once-refused`: A due time that is an hour ahead is refused: `due`. Without a replica, every SDK names a `limit`.
 """
 
@@ -28,6 +28,11 @@ HOUR_MS = 3_600_000
 def due(second: int) -> Json:
     """Returns the fields of a run in the first minute of 2024. The SDK must cut the fraction off."""
     return {"due_ms": NEW_YEAR_MS + second * 1000 + 750, "holder": "web-1", "duration_ms": LONG_MS}
+
+
+def failing(second: int) -> Json:
+    """Returns the fields of a run whose work fails. Its lease is left to expire, so it is short."""
+    return {**due(second), "fail": True, "duration_ms": 5000}
 
 
 def text(second: int) -> str:
@@ -58,13 +63,13 @@ def run_is_made_once_and_others_stand_by(stage: Stage) -> None:
     for second in 10, 9:
         expect_equal(driver.must("once", name=name, **due(second)).get("token"), None, "the token of a done run")
 
-    failing = stage.rival(name, "failing", dueTime=text(11))
+    earlier = stage.rival(name, "failing", dueTime=text(11))
     driver.must_fail("once", name=name, wait_ms=200, **due(11))
     expect_queue(replica, name)
     driver.send("once", name=name, **due(11))
     expect_queue(replica, name, "web-1")
-    failing.release()
-    expect((driver.success("once").get("token") or 0) > failing.token, "the standby has not taken the run over")
+    earlier.release()
+    expect((driver.success("once").get("token") or 0) > earlier.token, "the standby has not taken the run over")
     driver.must("release", name=name)
     expect_done(replica, name, 10)
 
@@ -80,10 +85,10 @@ def only_work_that_ends_normally_completes_its_run(stage: Stage) -> None:
     replica, name = stage.world.plain, stage.lease_name()
     driver = stage.connected(stage.direct(replica))
     steps: list[tuple[Json, bool, int | None]] = [
-        ({**due(1), "fail": True}, True, None),
+        (failing(1), True, None),
         ({**due(1), "fail": False}, True, 1),
         ({**due(1), "fail": False}, False, 1),
-        ({**due(2), "fail": True, "at_most_once": True}, True, 2),
+        ({**failing(2), "at_most_once": True}, True, 2),
         ({**due(2), "fail": False, "at_most_once": True}, False, 2),
         ({**due(3), "fail": False, "at_most_once": True}, True, 3),
     ]

@@ -27,10 +27,12 @@ export const numberedId = () => `tenure.dev/${CLIENT}/${++requests}/${randomUUID
 /** Checks options against each other, and returns the terms of the hold and the body of its requests. */
 export function planOf(options) {
   const { holder = uniqueHolder(), durationMs = 15_000, stopBeforeMs, data = '', labels, onQueued } = options;
-  const terms = termsOf(Math.floor(durationMs), stopBeforeMs);
-  if (!(terms.duration > 0 && terms.stopBefore >= 0 && terms.stopBefore <= durationMs / 3)) {
+  const [duration, stopBefore] = [Math.floor(durationMs), stopBeforeMs ?? durationMs / 3];
+  if (!(duration > 0 && stopBefore >= 0 && stopBefore <= durationMs / 3)) {
     throw misuse('durationMs must be positive, and stopBeforeMs between 0 and a third of it');
   }
+  // Node.js has no unslewed clock, and one that is slowed by 8.3 % misses a tenth of the duration.
+  const terms = termsOf(duration, Math.min(stopBefore + duration / 10, duration / 3));
   const body = { holder, labels: { ...labels }, duration: seconds(terms.duration), holderData: base64(data) };
   if (options.reclaim) body.reclaim = true;
   const guarding = { guarded: options.guarded ?? true, kind: 'lease' };

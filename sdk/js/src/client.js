@@ -5,13 +5,14 @@ import { acquire, planOf } from './acquire.js';
 import { awaitCallback, hasCallback } from './callbacks.js';
 import { now } from './clock.js';
 import { configure } from './config.js';
-import { Contact, statesOf } from './contact.js';
+import { Contact, statesOf, untilLost } from './contact.js';
 import { Election } from './election.js';
 import { misuse, replicaError } from './errors.js';
 import { ShardGroup } from './group.js';
 import { Guard, WITHOUT_GUARD } from './guard.js';
 import { Heartbeat } from './heartbeat.js';
 import { Keeper } from './keeper.js';
+import { Lease } from './lease.js';
 import { Nodes } from './nodes.js';
 import { completeFirst, perform } from './once.js';
 import {
@@ -150,7 +151,8 @@ export class Client {
   }
 
   async *watch(options) {
-    yield* this.#watch(checkOptions('watch', options, WATCH));
+    const [selection, contact] = [checkOptions('watch', options, WATCH), new Contact(now(), { givesUp: true })];
+    yield* untilLost(this.#states(selection, contact), contact);
   }
 
   async *watchStates(options) {
@@ -161,7 +163,7 @@ export class Client {
     return statesOf((ended) => this.#watch(options, contact, ended), contact, Number(options.afterRevision ?? 0));
   }
 
-  /** With a contact, the watch keeps that up to date and outlasts any outage. */
+  /** With a contact, the watch keeps that up to date, and outlasts any outage unless the contact gives up. */
   async *#watch(options, contact, ended) {
     let { name, labelSelector, allNamespaces, subleasesOf, afterRevision = 0, sendInitial } = options;
     const { signal, unlink } = link(options.signal, this.#closed.signal, ended);
@@ -174,7 +176,7 @@ export class Client {
       return this.#queryPath('watch', query, options.namespace);
     };
     const call = { path, signal, maxSilenceMs: MAX_WATCH_SILENCE_MS, onFailure: () => contact?.failed(now()) };
-    if (contact) call.deadline = call.retryUntil = Infinity;
+    if (contact && !contact.givesUp) call.deadline = call.retryUntil = Infinity;
     try {
       for await (const message of this.#transport.run(call)) {
         const reached = message.header.clusterId;
@@ -237,7 +239,7 @@ export class Client {
     // The call that runs a callback releases its lease afterwards.
     for (const lease of leases.filter(hasCallback)) this.#track(awaitCallback(lease));
     try {
-      for (const lease of idle) await lease.release();
+      for (const lease of idle) await Lease.releaseUnused(lease);
       await Promise.all(closings);
     } finally {
       while (this.#tasks.size > 0) await Promise.allSettled(this.#tasks);

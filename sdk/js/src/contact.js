@@ -1,5 +1,6 @@
 // Tells whether a watch has contact with a quorum. See docs/contributing/sdk-rules.md.
 import { now } from './clock.js';
+import { TenureError } from './errors.js';
 
 const AFTER_RESPONSE_MS = 12_000;
 const AFTER_FAILURE_MS = 5000;
@@ -10,7 +11,9 @@ const READ_GRACE_MS = 100;
 
 export class Contact {
   /** @param {number} at */
-  constructor(at) {
+  constructor(at, { givesUp = false } = {}) {
+    /** True if the watch need not outlast an outage. */
+    this.givesUp = givesUp;
     this.lostAt = at + AFTER_RESPONSE_MS;
   }
 
@@ -53,6 +56,28 @@ export async function* statesOf(watch, contact, revision) {
   } finally {
     ended.abort();
     await updates.return();
+  }
+}
+
+/**
+ * Yields the updates of states, and throws when contact is lost.
+ * @param {AsyncGenerator<Update & { isCurrent: boolean }, void>} states
+ * @param {Contact} contact
+ * @returns {AsyncGenerator<Update, void>}
+ */
+export async function* untilLost(states, contact) {
+  let hasBegun = false;
+  for await (const { isCurrent, ...update } of states) {
+    if (isCurrent || update.events.length > 0) {
+      const handedOver = now();
+      yield update;
+      // The watch could not reconnect while the program was busy.
+      contact.lostAt += now() - handedOver;
+    } else if (hasBegun) {
+      throw new TenureError('not_applied', 'the watch has lost contact with a quorum: watch again from its revision');
+    }
+    // The first attempts have the whole timeout, and their error names the cause.
+    hasBegun = true;
   }
 }
 

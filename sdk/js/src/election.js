@@ -52,8 +52,7 @@ export class Election {
     checkWork(work);
     const options = checkOptions('runUntil', given, RUN_UNTIL);
     const durationMs = this.#options.durationMs ?? 15_000;
-    const plan = planOf({ ...this.#options, stopBeforeMs: this.#options.stopBeforeMs ?? durationMs / 3 });
-    plan.terms.renewEvery = Math.min(plan.terms.renewEvery, (durationMs * 2) / 15);
+    const plan = planOf(this.#options);
     plan.onRegistered = this.#candidate.noteRegistered;
     const parts = {
       name: this.#name,

@@ -93,7 +93,7 @@ export class ShardGroup {
       const [shard] = this.#ready;
       // A hold that has run out ends when the clock is read, which withdraws it.
       if (!shard) await once(this.#events, 'change', { signal }).catch(() => {});
-      else if (shard.lease.remainingMs() > 0 && this.#ready.delete(shard)) {
+      else if (shard.hold.remaining(now()) > 0 && this.#ready.delete(shard)) {
         shard.hold.reporter.isReceived = true;
         yield shard.lease;
       }
@@ -196,11 +196,11 @@ export class ShardGroup {
     hold.reporter.isReceived = false;
     // The cluster grants a shard only when its last hold is over.
     const earlier = this.#unreleased.get(number);
-    if (earlier?.lease.remainingMs()) earlier.hold.end('REVOKED');
+    if (earlier?.hold.remaining(now())) earlier.hold.end('REVOKED');
     this.#unreleased.set(number, shard);
     this.#ready.add(shard);
     const withdraw = () => {
-      if (!this.#stopped.signal.aborted && this.#ready.delete(shard)) lease.release().catch(() => {});
+      if (!this.#stopped.signal.aborted && this.#ready.delete(shard)) Lease.releaseUnused(lease).catch(() => {});
     };
     for (const signal of [hold.signal, hold.yieldSignal]) signal.addEventListener('abort', withdraw);
     this.#target.keeper.keep(hold, lease);
@@ -212,7 +212,7 @@ export class ShardGroup {
  * @param {Iterable<Shard>} shards
  */
 async function releaseAll(shards) {
-  const releases = [...shards].map(({ lease }) => lease.release());
+  const releases = [...shards].map(({ lease }) => Lease.releaseUnused(lease));
   await Promise.allSettled(releases);
   await Promise.all(releases);
 }

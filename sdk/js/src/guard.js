@@ -127,7 +127,7 @@ export class Guard {
       socket.on('data', (/** @type {string} */ bytes) => socket === this.#socket && this.#read(bytes));
       socket.connect({ path: this.#path }).unref();
       processId ??= randomUUID();
-      const hello = lineOf({ v: 1, process: processId, boot: bootId(), socket: `${dev}:${ino}` });
+      const hello = lineOf({ v: 1, process: processId, pid: process.pid, boot: bootId(), socket: `${dev}:${ino}` });
       this.#unwritten = [hello, ...this.#open.values()];
       this.#flush();
     } catch (error) {

@@ -3,6 +3,7 @@ import { EventEmitter, once } from 'node:events';
 import { hostname } from 'node:os';
 import { planOf } from './acquire.js';
 import { misuse } from './errors.js';
+import { termsOf } from './hold.js';
 import { Lease } from './lease.js';
 import { checkOptions, HEARTBEAT, STOP_HEARTBEAT } from './options.js';
 import { link, sleep, unlessAborted } from './signals.js';
@@ -45,7 +46,9 @@ export class Heartbeat {
     const renewEvery = options.renewEveryMs ?? durationMs / 4;
     const plan = planOf({ ...options, holder: options.holder || this.name, durationMs });
     if (!(renewEvery > 0)) throw misuse('renewEveryMs must be positive');
-    plan.terms.renewEvery = Math.min(renewEvery, plan.terms.renewEvery) * (1 + JITTER * (2 * Math.random() - 1));
+    const interval = Math.min(renewEvery, durationMs / 3) * (1 + JITTER * (2 * Math.random() - 1));
+    // A heartbeat protects no work, so it needs almost no time to stop.
+    plan.terms = termsOf(plan.terms.duration, Math.min(durationMs / 20, 250), interval);
     const body = { ...plan.body, retention: delayOf(options.retentionMs) };
     /** @param {string} holder */
     const onQueuedBehind = (holder) => {
@@ -119,13 +122,13 @@ export class Heartbeat {
         if (signal.aborted) {
           Lease.holdOf(lease).reporter.isShuttingDown = true;
           if (this.#keepsLease) Lease.holdOf(lease).end('KEPT');
-          else await lease.release();
+          else await Lease.releaseUnused(lease);
           break;
         }
         isFenced = lease.signal.reason.reason === 'RECLAIMED';
         this.#set({ state: 'lost', error: lease.signal.reason });
         // A heartbeat has no work for which the next holder would have to wait.
-        if (lease.signal.reason.reason === 'REVOKED') await lease.release();
+        if (lease.signal.reason.reason === 'REVOKED') await Lease.releaseUnused(lease);
       }
       this.#set({ state: 'stopped' });
     } catch (error) {

@@ -18,8 +18,7 @@ export const AWAITING_RELEASE = ['PREEMPTED', 'REVOKED'];
 export const safeDuration = (duration) => duration - duration / 500 - 1;
 
 /** Returns the times of a hold. `claimTimeout` lets another replica be asked before a grant ends. */
-export function termsOf(duration, stopBefore = Math.min(duration / 20, 250)) {
-  const renewEvery = Math.min(duration / 3, (safeDuration(duration) - stopBefore) / 2);
+export function termsOf(duration, stopBefore = duration / 3, renewEvery = (duration * 2) / 15) {
   return { duration, stopBefore, renewEvery, claimTimeout: Math.min(renewEvery / 2, MAX_CLAIM_TIMEOUT_MS) };
 }
 

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { now } from './clock.js';
-import { misuse, rejectionOf, TenureError } from './errors.js';
+import { LeaseLostError, misuse, rejectionOf, TenureError } from './errors.js';
 import { renewCall } from './keeper.js';
 import { ABORTABLE, checkOptions, dueTimeOf, RELEASE } from './options.js';
 import { jsonOf, reporters } from './report.js';
@@ -8,7 +8,7 @@ import { checkResult, results, SUCCESS } from './result.js';
 import { checkedBy, delayed, link, unlessAborted } from './signals.js';
 import { first } from './transport.js';
 import { described, quoted, warn } from './warnings.js';
-import { base64 } from './wire.js';
+import { base64, millis } from './wire.js';
 
 /** The time for which a release goes on after its signal was aborted. */
 const RELEASE_GRACE_MS = 2000;
@@ -52,6 +52,13 @@ export class Lease {
   #inTurn;
   #isCompleted = false;
   #releases = 0;
+  /** The promise of `lost`, and whether the program has asked for it. */
+  #lost;
+  #isLostWanted = false;
+  /** True once the program has been told of the loss, or need not be. */
+  #isLossKnown = false;
+  /** The loss that only the response to the release has shown. */
+  #revealedLoss;
   /** The run that follows, in the form of the API. */
   #next;
 
@@ -74,7 +81,10 @@ export class Lease {
       if (hold.yieldSignal.aborted) resolve();
       else hold.yieldSignal.addEventListener('abort', () => resolve());
     });
-    this.lost = once(hold.signal, 'abort').then(() => hold.signal.reason);
+    this.#lost = once(hold.signal, 'abort').then(() => {
+      this.#isLossKnown ||= this.#isLostWanted && hold.isLost && !hold.hasWorkEnded;
+      return hold.signal.reason;
+    });
     hold.reporter.path = path;
     reporters.set(this, hold.reporter);
     hold.signal.addEventListener('abort', () => hold.signal.reason.reason === 'RECLAIMED' && Lease.sendReport(this));
@@ -85,6 +95,12 @@ export class Lease {
     return lease.#hold;
   }
 
+  get lost() {
+    this.#isLostWanted = true;
+    this.remainingMs();
+    return this.#lost;
+  }
+
   get signal() {
     this.remainingMs();
     this.#signal ??= checkedBy(link(this.#hold.signal).signal, () => this.remainingMs());
@@ -92,7 +108,9 @@ export class Lease {
   }
 
   remainingMs() {
-    return this.#hold.remaining(now());
+    const left = this.#hold.remaining(now());
+    this.#isLossKnown ||= this.#hold.isLost;
+    return left;
   }
 
   yieldInMs() {
@@ -154,9 +172,13 @@ export class Lease {
     await run.#sendCompletion(undefined, undefined).catch(() => {});
   }
 
-  /** Throws if closing the client has ended a run before its completion: its work may have returned for that. */
+  /**
+   * Throws if closing the client has ended a run before its completion: its work may have returned for that. A run that
+   * is completed already has no completion that could show whether the cluster still counts a lost hold.
+   */
   static checkNotCutShort(run) {
-    if (!run.#isCompleted && run.signal.reason?.reason === 'RELEASED') run.check();
+    const isClosed = run.signal.reason?.reason === 'RELEASED';
+    if (run.#isCompleted ? run.#hold.isLost : isClosed) run.check();
   }
 
   static completeWithoutResult(run, signal) {
@@ -194,6 +216,29 @@ export class Lease {
     const released = this.#track(this.#inTurn(() => this.#sendRelease(call, successor)).finally(grace.unlink));
     if (this.#hold.isLost) await this.#afterLoss(released);
     else await (signal?.aborted ? released : unlessAborted(released, signal));
+    Lease.checkRelease(this);
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.release();
+  }
+
+  /** Throws the loss of a released lease, unless the program has been told of it. */
+  static checkRelease(lease) {
+    const loss = lease.#hold.isLost ? lease.#hold.signal.reason : lease.#revealedLoss;
+    if (!loss || lease.#isLossKnown) return;
+    lease.#isLossKnown = true;
+    throw loss;
+  }
+
+  static revealedLossOf(lease) {
+    return lease.#revealedLoss;
+  }
+
+  /** Releases a lease whose loss is no failure, because no work depends on this call. */
+  static releaseUnused(lease) {
+    lease.#isLossKnown = true;
+    return lease.release();
   }
 
   /** Waits briefly for a release, whose error would replace the loss in the `finally` block of a program. */
@@ -221,7 +266,8 @@ export class Lease {
     const header = lease.#releaseCall().report;
     // Nothing was released, so RELEASED would be wrong.
     if (!header || header === 'cause=RELEASED' || lease.#releases > 0) return;
-    const body = { token: lease.token, report: jsonOf(header) };
+    const result = results.get(lease);
+    const body = { token: lease.token, report: jsonOf(header), result: result?.failed ? result : undefined };
     const sent = lease.#transport.keepTrying({ path: () => `${lease.#path}/report`, body, isBackground: true });
     if (waitMs === 0) return;
     await new Promise((resolve) => {
@@ -246,7 +292,7 @@ export class Lease {
 
   #end() {
     this.#hold.hasWorkEnded = true;
-    if (this.remainingMs() > 0) this.#hold.end('RELEASED');
+    if (this.#hold.remaining(now()) > 0) this.#hold.end('RELEASED');
   }
 
   #releaseCall(signal) {
@@ -255,15 +301,16 @@ export class Lease {
     return { path: () => `${this.#path}/release`, body: { token: this.token }, signal, isRelease: true, report };
   }
 
-  /** Sends a release, and warns if only its response shows that the lease was lost. */
+  /** Sends a release, and notes if only its response shows that the lease was lost. */
   async #sendOnce(call) {
-    this.#releases++;
-    const { outcome } = await first(this.#transport.run(call));
+    const [isFirst, begun] = [++this.#releases === 1, now()];
+    const { outcome, releasedAgo } = await first(this.#transport.run(call));
     this.#hold.registration?.drop();
-    // Another call, or an attempt in doubt, may have released it.
-    if (outcome === 'RELEASED' || this.#releases > 1 || call.inDoubt || this.#hold.isLost) return;
-    const lease = `the lease ${quoted(this.name)} with token ${this.token}`;
-    warn(`${lease} had ended before its release, so it was probably lost`);
+    // A release during this call was a retry or a proxy's copy. The slack covers rounding and a slewed clock.
+    const isOwn = outcome === 'RELEASED' || (releasedAgo && millis(releasedAgo) <= (now() - begun) * 1.1 + 5);
+    if (isOwn || !isFirst || this.#hold.isLost) return;
+    this.#revealedLoss = new LeaseLostError('ENDED_BEFORE_RELEASE');
+    warn(`the lease ${quoted(this.name)} with token ${this.token} was lost before its release`);
   }
 
   async #sendRelease(call, successor) {

@@ -25,7 +25,7 @@ export async function completeFirst(run, signal) {
 }
 
 /**
- * Calls the work of a run, completes the run unless the work fails, and releases it.
+ * Calls the work of a run, completes the run unless the work fails, and ends the lease.
  * @param {Run} run
  * @param {(signal: AbortSignal, run: Run) => unknown} work
  * @param {{ signal?: AbortSignal, atMostOnce?: boolean, releaseOnError?: boolean }} options
@@ -52,9 +52,10 @@ export async function perform(run, work, { signal: outer, atMostOnce, releaseOnE
   } finally {
     reporterOf(run).noteWork(hasReturned, outer);
     // After a failure, the end of the hold aborts the signal, for parts of the work that still run.
-    const ending = releaseOnError === false && !hasReturned ? Lease.leaveToExpire(run) : resign(run);
+    const ending = hasReturned || releaseOnError ? resign(run) : Lease.leaveToExpire(run);
     endCallback();
     await ending;
     unlink();
   }
+  Lease.checkRelease(run);
 }

@@ -1,7 +1,6 @@
 // Checks the options of calls, because JavaScript has no compiler that would. No message shows a value.
 import { types } from 'node:util';
 import { misuse } from './errors.js';
-import { warn } from './warnings.js';
 
 /** @typedef {(value: unknown, name: string) => unknown} Check Returns the value to use, or throws. */
 /** @typedef {Record<string, Check>} Checks The options of a call, by name. */
@@ -9,11 +8,6 @@ import { warn } from './warnings.js';
 const MAX_LIMIT = 2 ** 32 - 1;
 const MAX_SHARDS = 131_072;
 const MAX_DELAY_MS = 24 * 3600 * 1000;
-/** The number of ignored fields of which a process is warned. */
-const MAX_WARNINGS = 100;
-
-/** @type {Set<string>} */
-const warned = new Set();
 
 /**
  * Reads a string as a number, because variables of the environment are strings.
@@ -187,8 +181,7 @@ export function dueTimeOf(due) {
 const stem = (name) => name.toLowerCase().replace(/[-_]|(ms|millis|(milli)?seconds|secs?|s)$/g, '');
 
 /**
- * Returns a checked copy of the options. Throws the kind "misuse" for a misspelt one. Warns of other fields, because
- * programs pass objects that have more than options.
+ * Returns a checked copy of the options. Throws the kind "misuse" for an unknown one.
  * @param {string} call The name of the call in messages.
  * @param {Record<string, unknown> | undefined} options
  * @param {Checks} checks
@@ -205,14 +198,7 @@ export function checkOptions(call, options = {}, checks = ABORTABLE, inEffect = 
     if (known.includes(name) || value === undefined || value === inEffect[name]) continue;
     const unknown = `${call} has no option ${JSON.stringify(name)}`;
     const meant = known.find((it) => stem(it) === stem(name) && options[it] === undefined);
-    if (meant) throw misuse(`${unknown}: use ${meant}`);
-    // A run or a worker would be another kind of hold than the program has asked for.
-    if ((checks === ONCE || checks === WORKER) && Object.hasOwn(HOLD, name)) {
-      throw misuse(`${unknown}: use one of ${known.join(', ')}`);
-    }
-    if (warned.has(unknown) || warned.size >= MAX_WARNINGS) continue;
-    warned.add(unknown);
-    warn(`${unknown}, and ignores it: its options are ${known.join(', ')}`);
+    throw misuse(`${unknown}: use ${meant ?? `one of ${known.join(', ')}`}`);
   }
   const given = known.map((name) => /** @type {const} */ ([name, options[name]])).filter(([, it]) => it !== undefined);
   return Object.fromEntries(given.map(([name, value]) => [name, value === null ? null : checks[name](value, name)]));

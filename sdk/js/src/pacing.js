@@ -51,10 +51,10 @@ export function isRenewalSlow(took, interval) {
  * @param {boolean} isDense
  */
 export function hedgeDelays(interval, left, isDense) {
-  const first = Math.min(interval, left / 2);
+  const first = left / 2;
   const spacing = Math.max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING_MS);
   const dense = Array.from({ length: MAX_HEDGES }, (_, number) => first + number * spacing).filter((it) => it < left);
-  return isDense && dense.length > USUAL_HEDGES ? dense : [first, 1.5 * interval];
+  return isDense && dense.length > USUAL_HEDGES ? dense : [first, 1.5 * Math.max(first, interval)];
 }
 
 /**

@@ -1,16 +1,17 @@
 // Acquires several leases or none.
 import { misuse } from './errors.js';
+import { Lease } from './lease.js';
 import { reporterOf } from './report.js';
 import { link, unlessAborted } from './signals.js';
 
 /** The time for which a call that fails waits for its releases. They go on afterwards. */
 const RELEASES_TIMEOUT_MS = 3000;
 
-/** @typedef {import('../index.d.ts').Lease} Lease */
+/** @typedef {import('../index.d.ts').Lease} Held */
 /**
  * @typedef {object} Request
  * @property {string} name
- * @property {(signal: AbortSignal, onRelease: (release: Promise<unknown>) => void) => Promise<Lease>} acquire
+ * @property {(signal: AbortSignal, onRelease: (release: Promise<unknown>) => void) => Promise<Held>} acquire
  */
 
 /**
@@ -18,7 +19,7 @@ const RELEASES_TIMEOUT_MS = 3000;
  * @param {Request[]} requests
  * @param {boolean} wait True if it begins again when a lease is lost or asked to yield.
  * @param {AbortSignal} signal
- * @returns {Promise<Lease[]>}
+ * @returns {Promise<Held[]>}
  */
 export async function acquireAll(requests, wait, signal) {
   const sorted = requests.toSorted((one, other) => (one.name < other.name ? -1 : 1));
@@ -36,13 +37,13 @@ export async function acquireAll(requests, wait, signal) {
  * returns all leases, it gives up what it has.
  * @param {Request[]} requests
  * @param {AbortSignal} outer
- * @returns {Promise<{ held?: Map<Request, Lease>, broken?: unknown }>}
+ * @returns {Promise<{ held?: Map<Request, Held>, broken?: unknown }>}
  */
 async function round(requests, outer) {
   const broken = new AbortController();
   const { signal, unlink } = link(outer, broken.signal);
   const unlinks = [unlink];
-  /** @type {Map<Request, Lease>} */
+  /** @type {Map<Request, Held>} */
   const held = new Map();
   /** @type {Promise<unknown>[]} */
   const releases = [];
@@ -64,7 +65,7 @@ async function round(requests, outer) {
     const isBroken = broken.signal.aborted && error === broken.signal.reason;
     for (const lease of held.values()) {
       reporterOf(lease).isReceived = false;
-      releases.push(lease.release());
+      releases.push(Lease.releaseUnused(lease));
     }
     await unlessAborted(Promise.allSettled(releases), AbortSignal.timeout(RELEASES_TIMEOUT_MS)).catch(() => {});
     if (isBroken) return { broken: error };

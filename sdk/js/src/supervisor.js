@@ -5,7 +5,7 @@ import { LeaseLostError, misuse } from './errors.js';
 import { AWAITING_RELEASE } from './hold.js';
 import { Lease, resign } from './lease.js';
 import { STOP_CAUSES } from './report.js';
-import { typeOf } from './result.js';
+import { noteException, typeOf } from './result.js';
 import { checkedBy } from './signals.js';
 import { TermPolicy } from './term-policy.js';
 import { described, quoted, warn } from './warnings.js';
@@ -70,6 +70,8 @@ export class Supervisor {
     const ending = this.#endLease(end);
     endCallback();
     await ending;
+    const loss = end.next === 'return' && Lease.revealedLossOf(this.#lease);
+    if (loss) return { next: 'fail', error: loss };
     return { next: end.next, error: this.#outcome?.error };
   }
 
@@ -164,6 +166,7 @@ export class Supervisor {
         const advice = 'for a quick handover, catch the abort and return when all work has stopped';
         warn(`the work of the leader of ${quoted(lease.name)} has rejected, so its lease expires: ${advice}`);
       }
+      if (end.next === 'fail') noteException(lease, this.#outcome?.error, this.#cancel.signal);
       if (this.#outcome?.result === 'error') hold.reporter.failure = typeOf(this.#outcome.error);
       ending = Lease.leaveToExpire(lease);
     } else {

@@ -213,10 +213,13 @@ describe('elections', { concurrency: 4 }, () => {
     for (const [name, durationMs] of [['noticed', 3000], ['unnoticed', 600_000]]) {
       const lease = await client.acquire(name, { durationMs });
       await server.revoke(name);
-      if (name === 'noticed') await lease.lost;
-      await lease.release();
+      if (name === 'noticed') await lease.lost.then(() => lease.release());
+      else await assert.rejects(lease.release(), { name: 'LeaseLostError', reason: 'ENDED_BEFORE_RELEASE' });
       await until(() => warnings(`"${name}" with token ${lease.token}`).length === 1);
     }
+    const disposed = await client.acquire('disposed', { durationMs: 600_000 });
+    await server.revoke('disposed');
+    await assert.rejects(disposed[Symbol.asyncDispose](), { name: 'LeaseLostError' });
     const lease = await client.acquire('released');
     await Promise.all([lease.release(), lease.release(), setTimeout(50)]);
     assert.deepEqual(warnings('"released"'), []);

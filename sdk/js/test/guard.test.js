@@ -85,7 +85,7 @@ test('the guard has the lines of a lock before its request is answered', async (
   await guard.awaitDrops(1);
   const [boot, { dev, ino }] = [readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim(), statSync(path)];
   assert.deepEqual(guard.lines, [
-    { v: 1, process: guard.lines[0].process, boot, socket: `${dev}:${ino}` },
+    { v: 1, process: guard.lines[0].process, pid: process.pid, boot, socket: `${dev}:${ino}` },
     { add: id, namespace, name: 'a', holder: 'me', kind: 'lease' },
     { drop: id },
   ]);

@@ -81,7 +81,7 @@ test('without claimFirst, a grant from the queue is returned at once and renewed
   // A grant that comes late, as on a busy machine, is claimed first all the same.
   for (let round = 0; left >= 2000; round++) {
     assert.ok(round < 20, 'Every grant was claimed first.');
-    const { granted } = await enqueue(client, 'claim', { claimFirst: false });
+    const { granted } = await enqueue(client, 'claim', { claimFirst: false, durationMs: 6000, stopBeforeMs: 0 });
     [[lease, left]] = await Promise.all([granted.then((next) => [next, next.remainingMs()]), lease.release()]);
   }
   while ((await client.get('claim')).expiresInMs <= 2000) {

@@ -129,7 +129,8 @@ for (const [header, work] of Object.entries(WORKS)) {
     const { client, renew, headers } = await mock(t);
     const shutdown = new AbortController();
     const call = (_, lease) => work({ lease, renew, shutdown });
-    await client.runOnce('a', new Date(1e12), call, { ...LONG, signal: shutdown.signal }).catch(() => {});
+    await client.runOnce('a', new Date(1e12), call, { ...LONG, signal: shutdown.signal, releaseOnError: true })
+      .catch(() => {});
     assert.deepEqual(headers(), [header]);
   });
 }
@@ -175,10 +176,10 @@ test('a lock reports its pause', async (t) => {
   const lease = await client.acquire('a', LONG);
   const begun = Date.now();
   noticeLoss(3_600_000);
-  await lease.release();
+  await assert.rejects(lease.release(), { name: 'LeaseLostError' });
   await until(() => releases.length);
-  assert.deepEqual([report().cause, report().duration_ms], ['PAUSED', '3639629']);
-  const noticed = Number(report().stop_time_ms) + 3_639_629;
+  assert.deepEqual([report().cause, report().duration_ms], ['PAUSED', '3631879']);
+  const noticed = Number(report().stop_time_ms) + 3_631_879;
   assert.ok(noticed >= begun - 1 && noticed <= Date.now() + 1);
 });
 
@@ -188,7 +189,7 @@ test('failed renewals report the last reason of a replica', async (t) => {
   renew(NO_LEADER);
   await until(() => Lease.holdOf(lease).failure?.reason);
   noticeLoss(1);
-  await lease.release();
+  await assert.rejects(lease.release(), { name: 'LeaseLostError' });
   await until(() => releases.length);
   assert.deepEqual([report().cause, report().message], ['NO_RESPONSE', 'NO_RAFT_LEADER']);
 });
@@ -241,7 +242,9 @@ for (const [name, response] of Object.entries({ known: undefined, unknown: UNKNO
     await assert.rejects(client.election('a', LONG).runUntil(new AbortController().signal, work), error);
     await client.close();
     assert.ok(performance.now() - failed < (response === SILENCE ? 2000 : 450));
-    assert.deepEqual([reports, releases], [[{ token: 1, report: { cause: 'FAILED', message: 'RangeError' } }], []]);
+    const report = { cause: 'FAILED', message: 'RangeError' };
+    const result = { failed: true, code: 0, message: 'RangeError' };
+    assert.deepEqual([reports, releases], [[{ token: 1, report, result }], []]);
   });
 }
 

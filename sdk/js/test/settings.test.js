@@ -80,7 +80,7 @@ test('every call refuses a misspelt option, and what is no object', async (t) =>
   ];
   for (const call of calls) {
     const misspelt = { Signal: 1, url: 1, duration: 1 };
-    await assert.rejects(async () => call(misspelt), { kind: 'misuse', message: /: use (signal|urls|durationMs)$/ });
+    await assert.rejects(async () => call(misspelt), { kind: 'misuse', message: /: use (signal|urls|durationMs|one of .*)$/ });
     for (const options of [5000, 'http://a:1', ['http://a:1'], AbortSignal.abort()]) {
       await assert.rejects(async () => call(options), { kind: 'misuse', message: /must be an object/ });
     }
@@ -91,17 +91,14 @@ test('every call refuses a misspelt option, and what is no object', async (t) =>
   assert.equal(await client.get('never'), null);
 });
 
-test('options may have further fields, each of which is warned of once', async (t) => {
-  const [client, { mock }] = [connect(t), t.mock.method(process, 'emitWarning', () => {})];
-  const job = { name: 'further', durationMs: 60_000, duration: 'long', run() {} };
-  await (await client.acquire(job.name, job)).release();
-  await client.acquire(job.name, job);
+test('an unknown option is an error, but a controller serves as options', async (t) => {
+  const [client, job] = [connect(t), { name: 'further', durationMs: 60_000 }];
+  await assert.rejects(client.acquire(job.name, job), { kind: 'misuse', message: /no option "name": use one of/ });
+  await client.acquire(job.name, { durationMs: job.durationMs });
   const controller = new AbortController();
   assert.equal((await client.get(job.name, controller)).durationMs, 60_000);
   controller.abort();
   await assert.rejects(client.get(job.name, controller), { name: 'AbortError' });
-  const named = mock.calls.flatMap((call) => /no option "(\w+)"/.exec(call.arguments[0])?.[1] ?? []);
-  assert.deepEqual(named, ['name', 'duration', 'run']);
 });
 
 test('one object of options serves an acquire and the calls that follow it', async (t) => {

@@ -45,7 +45,7 @@ test('the parts of a run that outlast its failure are told to stop', async (t) =
     throw new RangeError('one part has failed');
   };
   await assert.rejects(connect(t).runOnce('parts', DUE, work), RangeError);
-  assert.equal(given.reason.reason, 'RELEASED');
+  assert.equal(given.reason.reason, 'WORK_FAILED');
 });
 
 test('the error of a run after its loss is that loss', async (t) => {
@@ -79,7 +79,7 @@ test('a run that throws can leave its lease to expire', async (t) => {
     given = signal;
     throw new RangeError('one part has failed');
   };
-  const options = { durationMs: 600_000, releaseOnError: false };
+  const options = { durationMs: 600_000 };
   await assert.rejects(client.runOnce('expiring', DUE, work, options), RangeError);
   assert.equal(given.reason.reason, 'WORK_FAILED');
   assert.equal((await client.get('expiring')).state, 'HELD');

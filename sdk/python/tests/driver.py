@@ -49,19 +49,20 @@ class Candidate:
 
     def __init__(self, election: tenure.Election) -> None:
         self._shutdown, self._elected = threading.Event(), Future[tenure.Term]()
-        self._thread = threading.Thread(target=self._run, args=(election,), daemon=True)
-        self._thread.start()
+        self._ended = Future[None]()
+        threading.Thread(target=self._run, args=(election,), daemon=True).start()
         self.term = self._elected.result()
 
     def release(self) -> None:
         self._shutdown.set()
-        self._thread.join()
+        self._ended.result()
 
     def _run(self, election: tenure.Election) -> None:
         try:
             election.run_until(self._shutdown, self._work)
+            self._ended.set_result(None)
         except Exception as error:
-            self._elected.set_exception(error)
+            (self._ended if self._elected.done() else self._elected).set_exception(error)
 
     def _work(self, term: tenure.Term) -> None:
         self._elected.set_result(term)

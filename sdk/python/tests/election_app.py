@@ -23,6 +23,8 @@ STYLE, URLS, NAME, HOLDER, DURATION_MS, FAULT = sys.argv[1:]
 DURATION = int(DURATION_MS) / 1000
 # True if SIGTERM interrupts the main call, because that takes no shutdown event.
 IS_INTERRUPTED = FAULT in ("observe", "lock")
+# The relay in front of a holder of a lock must stay its only route.
+DISCOVERS = FAULT != "lock"
 # Calls of this library keep the GIL.
 LIBC = ctypes.PyDLL(None)
 
@@ -226,7 +228,7 @@ class Candidate:
 
 def main() -> None:
     shutdown = threading.Event()
-    with tenure.Client(URLS) as client:
+    with tenure.Client(URLS, discovery=DISCOVERS) as client:
         if FAULT == "close":
             signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=client.close).start())
         else:
@@ -251,7 +253,7 @@ def main() -> None:
 
 async def async_main() -> None:
     loop, shutdown, closing = asyncio.get_running_loop(), asyncio.Event(), []
-    async with tenure.aio.Client(URLS) as client:
+    async with tenure.aio.Client(URLS, discovery=DISCOVERS) as client:
         if FAULT == "close":
             loop.add_signal_handler(signal.SIGTERM, lambda: closing.append(loop.create_task(client.close())))
         else:

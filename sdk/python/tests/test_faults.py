@@ -59,7 +59,7 @@ def test_deadlines_count_from_before_the_send(cluster, connect):
 
 def test_without_claim_first_a_grant_from_the_queue_is_returned_at_once_and_renewed_soon(client, pool):
     def wait():
-        with client.lease("a", duration=600, claim_first=False) as lease:
+        with client.lease("a", duration=600, stop_before=0.25, claim_first=False) as lease:
             at_first = lease.remaining()
             until(lambda: lease.remaining() > 2)
             return at_first

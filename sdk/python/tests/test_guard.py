@@ -80,7 +80,8 @@ def test_the_lines_of_a_lock(guard, client, connect, namespace, path):
     guard.await_drops(1)
     hello, add, drop = guard.lines
     boot, file = Path("/proc/sys/kernel/random/boot_id").read_text().strip(), os.stat(path)
-    assert hello == {"v": 1, "process": hello["process"], "boot": boot, "socket": f"{file.st_dev}:{file.st_ino}"}
+    socket = f"{file.st_dev}:{file.st_ino}"
+    assert hello == {"v": 1, "process": hello["process"], "pid": os.getpid(), "boot": boot, "socket": socket}
     assert add == {"add": drop["drop"], "namespace": namespace, "name": "a", "holder": "me", "kind": "lease"}
     assert len(drop) == 1
     connect().lease("a").acquire().release()

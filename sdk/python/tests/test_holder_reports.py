@@ -251,7 +251,7 @@ def test_failed_renewals_report_the_last_reason_of_a_replica(replica, client):
     lease = client.lease("a", **EAGER).acquire()
     until(lambda: lease._hold.last_error and lease._hold.last_error.reason)
     notice_loss(lease._hold, 0)
-    lease.release()
+    pytest.raises(tenure.LeaseLost, lease.release)
     report = replica.report()
     assert (report["cause"], report["message"]) == ("NO_RESPONSE", "NO_RAFT_LEADER")
 
@@ -314,7 +314,8 @@ def fail_a_term(replica, style, error=ValueError):
 def test_work_that_raises_is_reported_without_a_release(replica, caplog, style, response):
     replica.report_errors = [response]
     assert fail_a_term(replica, style) < (2 if response is SILENCE else 0.45)
-    assert replica.reports.get_nowait() == {"token": 1, "report": {"cause": "FAILED", "message": "ValueError"}}
+    report, result = {"cause": "FAILED", "message": "ValueError"}, {"failed": True, "code": 0, "message": "ValueError"}
+    assert replica.reports.get_nowait() == {"token": 1, "report": report, "result": result}
     assert (replica.reports.qsize(), replica.events, caplog.messages) == (0, ["grant 1"], [])
 
 

@@ -40,23 +40,21 @@ def test_a_thread_that_has_lost_does_not_release_its_successor(client, pool):
     first = lock.acquire()
     assert client.revoke("a", holder_is_dead=True) == first.token
     second = pool.submit(lock.acquire).result()
-    assert not lock.release()
+    pytest.raises(tenure.LeaseLost, lock.release)
     assert second.release()
 
 
-def test_a_release_that_arrives_twice_has_lasted_unless_the_hold_was_revoked_or_followed(cluster, namespace, client):
-    def release_before(lease):
-        url = f"{cluster.urls[0]}/v1/namespaces/{namespace}/leases/{lease.name}/release"
-        urllib.request.urlopen(url, json.dumps({"token": lease.token}).encode(), TIMEOUT).close()
-
-    repeated, revoked, followed = (client.lease(name, duration=600).acquire() for name in "abc")
-    release_before(repeated)
-    assert repeated.release()
-    client.revoke("b", holder_is_dead=True)
-    assert not revoked.release()
-    release_before(followed)
-    assert client.lease("c").acquire().release()
-    assert not followed.release()
+def test_a_release_fails_if_only_it_reveals_the_loss_and_hides_no_other_error(client):
+    revoked, failed, ignored = (client.lease(it, duration=600, raise_on_loss=it != "c").acquire() for it in "abc")
+    for name in "abc":
+        client.revoke(name, holder_is_dead=True)
+    pytest.raises(tenure.LeaseLost, revoked.release)
+    assert not revoked.release() and not ignored.release()
+    with pytest.raises(KeyError):
+        try:
+            raise KeyError
+        finally:
+            failed.release()
 
 
 def test_waiters_learn_their_position(client, pool):

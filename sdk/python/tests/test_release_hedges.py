@@ -13,7 +13,8 @@ import tenure
 
 
 @pytest.mark.parametrize("is_hedge_silent", [True, False])
-def test_already_released_is_a_success_only_if_a_hedge_may_have_applied(is_hedge_silent):
+@pytest.mark.parametrize("seconds_ago", [0.5, 600])
+def test_already_released_is_a_success_only_if_it_happened_during_the_call(is_hedge_silent, seconds_ago):
     first, hedged, ended = threading.Lock(), threading.Event(), threading.Event()
 
     class Handler(BaseHTTPRequestHandler):
@@ -22,7 +23,7 @@ def test_already_released_is_a_success_only_if_a_hedge_may_have_applied(is_hedge
             lease = {"namespace": "default", "name": "a", "token": "1", "duration": "60s"}
             message = {"granted": {"token": "1", "lease": lease}, "lease": {}}
             if self.path.endswith("/release"):
-                message = {"outcome": "ALREADY_RELEASED"}
+                message = {"outcome": "ALREADY_RELEASED", "releasedAgo": f"{seconds_ago}s"}
                 if first.acquire(blocking=False):
                     hedged.wait(TIMEOUT)
                     time.sleep(1.3 if is_hedge_silent else 0.5)
@@ -40,7 +41,8 @@ def test_already_released_is_a_success_only_if_a_hedge_may_have_applied(is_hedge
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         try:
             with tenure.Client(urls=f"http://127.0.0.1:{server.server_port}", discovery=False) as client:
-                assert client.lease("a", duration=60).acquire().release() is is_hedge_silent
+                lease = client.lease("a", duration=60, raise_on_loss=False).acquire()
+                assert lease.release() is (seconds_ago < 1)
         finally:
             ended.set()
             server.shutdown()

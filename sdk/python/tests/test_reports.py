@@ -62,10 +62,10 @@ def test_apscheduler_reports_a_failure_and_then_a_success(scheduler, client, at_
         return 1 / divisor[0]
 
     async def main():
-        it = scheduler(*[AsyncIOScheduler] * (kind == "coroutine"), at_least_once=at_least_once)
+        it = scheduler(*[AsyncIOScheduler] * (kind == "coroutine"), at_least_once=at_least_once, duration=3)
         function = coroutine if kind == "coroutine" else lambda: 1 / divisor[0]
         it.add_job(function, "interval", seconds=2, id="a", max_instances=max_instances)
-        lease = await asyncio.to_thread(settled, client, "shop.a")
+        lease = await asyncio.to_thread(until, lambda: (found := client.get("shop.a")) and found.results and found)
         assert (lease.job_state, lease.results.last.message) == ("FAILING", "ZeroDivisionError")
         divisor[0] = 1
         await asyncio.to_thread(until, lambda: not client.get("shop.a").results.failures)

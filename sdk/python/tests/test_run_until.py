@@ -244,7 +244,7 @@ def test_every_loss_is_logged_once_and_no_release_is(client, caplog):
         lease = client.lease(name, duration=600, renew_every=renew_every).acquire()
         client.revoke(name, holder_is_dead=name == "unnoticed")
         assert name == "unnoticed" or lease.lost.wait(TIMEOUT)
-        assert not lease.release()
+        assert pytest.raises(tenure.LeaseLost, lease.release) if name == "unnoticed" else not lease.release()
         until(lambda lease=lease: caplog.text.count(f"/{lease.name} with token {lease.token} is lost") == 1)
     client.lease("released").acquire().release()
     assert "/released" not in caplog.text

@@ -180,7 +180,7 @@ def test_with_at_least_once_only_a_coroutine_that_returns_is_completed(scheduler
         return 1 / by
 
     async def main():
-        it = scheduler(AsyncIOScheduler, at_least_once=True) if has_loop else scheduler(at_least_once=True)
+        it = scheduler(*[AsyncIOScheduler] * has_loop, at_least_once=True, duration=3)
         for by in 0, 1:
             it.add_job(divide, args=[by], id=f"by-{by}")
             assert (await asyncio.to_thread(it.events.get, timeout=TIMEOUT)).retval == (by or None)

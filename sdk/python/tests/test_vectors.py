@@ -29,7 +29,7 @@ def set_clock(monkeypatch):
 @cases("deadlines", "terms")
 def test_the_default_terms_are_the_shared_ones(case):
     terms = Terms.of(case["duration_ms"] / 1e3)
-    found = [round(time * 1e9) // 1000 for time in (safe_duration(terms.duration), *terms[1:])]
+    found = [round(time * 1e9) // 1000 for time in (safe_duration(terms.duration), *terms[1:3])]
     assert found == [case["safe_us"], case["stop_before_us"], case["renew_every_us"]]
 
 

@@ -36,7 +36,7 @@ def test_a_lazy_function_is_refused_before_the_campaign(client, lazy):
 
 def test_a_hidden_coroutine_is_refused_for_threads(client):
     with pytest.raises(tenure.Misuse, match="after the release"):
-        client.singleton("a")(lambda: coroutine())()
+        client.singleton("a", release_on_error=True)(lambda: coroutine())()
     assert not client.get("a").held
     with pytest.raises(tenure.Misuse, match="after the release"):
         client.election("a").run_until(threading.Event(), lambda _: coroutine())

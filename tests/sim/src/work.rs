@@ -12,6 +12,7 @@ use tenure_client::{
 };
 use tenure_model::work::{GROUP, JOB, NAMESPACE, SHARDS, due_after};
 use tenure_users::Environment as _;
+use tenure_users::NarrowMargin as _;
 use tokio::time::{sleep, timeout};
 
 use crate::users::User;
@@ -95,7 +96,7 @@ fn next_call(user: &mut User, job: &v1::Job) -> v1::UpdateJobRequest {
 }
 
 async fn make_run(user: &mut User, job: &v1::Job, due: Option<Timestamp>) -> Option<()> {
-    let asking = user.client.lease(JOB).namespace(NAMESPACE).holder(&user.name).duration(Duration::from_secs(1));
+    let asking = user.client.lease(JOB).namespace(NAMESPACE).holder(&user.name).narrow_duration(Duration::from_secs(1));
     let mut attempt = asking.begin_following_job(due.and_then(|due| due.try_into().ok())).ok()?;
     let run = loop {
         match attempt.next().await.ok()? {
@@ -125,7 +126,7 @@ async fn make_run(user: &mut User, job: &v1::Job, due: Option<Timestamp>) -> Opt
 /// Is a worker until the run winds down.
 pub(crate) async fn work(user: User, is_broken: bool) {
     let holder = if is_broken { format!("{BROKEN}-{}", user.name) } else { user.name.clone() };
-    let joining = user.client.lease(GROUP).namespace(NAMESPACE).holder(holder).duration(Duration::from_secs(4));
+    let joining = user.client.lease(GROUP).namespace(NAMESPACE).holder(holder).narrow_duration(Duration::from_secs(4));
     let Ok(Ok(mut group)) = timeout(Duration::from_secs(10), joining.shard_group(SHARDS)).await else { return };
     let mut shards = Vec::new();
     while !user.environment.is_ending() {

@@ -7,6 +7,7 @@ use rand::RngExt as _;
 use tenure_client::v1;
 use tokio::time::timeout;
 
+use crate::NarrowMargin as _;
 use crate::{
     Environment, User,
     holding::LOOK_EVERY,
@@ -34,7 +35,7 @@ impl<E: Environment> User<E> {
 
     async fn hold_beside_late_request(&mut self, name: String) {
         let (late, rival) = (self.new_acquire(name.clone(), SHORT, None), self.fresh());
-        let lease = self.client.lease(name).namespace(&self.habits.namespace).duration(DURATION);
+        let lease = self.client.lease(name).namespace(&self.habits.namespace).narrow_duration(DURATION);
         let Ok(Ok(held)) = timeout(DURATION, lease.clone().holder(&late.holder).acquire()).await else { return };
         let living = self.clone();
         let others = async {

@@ -6,6 +6,7 @@ use rand::RngExt as _;
 use tenure_checker::history::{Belief, HistoryEvent};
 use tenure_client::{Lease, Step};
 
+use crate::NarrowMargin as _;
 use crate::{Environment, User, lead};
 
 /// The beginning of the note that a keeper records when it loses its lease.
@@ -24,7 +25,7 @@ impl<E: Environment> User<E> {
             self.pause(400).await;
             let (name, duration) = (self.lease(), self.duration());
             let namespace = &self.habits.namespace;
-            let mut lease = self.client.lease(name).namespace(namespace).duration(duration).holder(self.fresh());
+            let mut lease = self.client.lease(name).namespace(namespace).narrow_duration(duration).holder(self.fresh());
             lease = lease.claim_first(false);
             if self.rng.random_bool(0.7) {
                 lease = lease.wait_for(self.between(100, 4_000));
@@ -82,7 +83,7 @@ impl<E: Environment> User<E> {
     /// the caller knows whether that was to be expected.
     pub async fn keep(self, name: String, duration: Duration) {
         while !self.environment.is_ending() {
-            let lease = self.client.lease(&name).namespace(&self.habits.namespace).duration(duration);
+            let lease = self.client.lease(&name).namespace(&self.habits.namespace).narrow_duration(duration);
             let Ok(lease) = lease.holder(&self.name).reclaim(true).acquire().await else {
                 self.environment.rest(Duration::from_millis(100)).await;
                 continue;

@@ -29,5 +29,5 @@ pub use environment::Environment;
 pub use holding::{ELECTION, LOST};
 pub use leading::{Leading, lead};
 pub use operations::{AcquireCall, MAY_STILL_ARRIVE};
-pub use terms::{GROUP, JOB};
+pub use terms::{GROUP, JOB, NarrowMargin};
 pub use user::{Habits, User};

@@ -10,6 +10,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use crate::NarrowMargin as _;
 use crate::{Environment, User, holding::LOOK_EVERY, terms::GROUP};
 
 /// The time that every worker names to step down.
@@ -26,7 +27,8 @@ impl<E: Environment> User<E> {
         let mut restarts = self.rng.random_bool(0.6);
         while !self.environment.is_ending() {
             self.pause(if restarts { 100 } else { 6_000 }).await;
-            let worker = self.client.lease(GROUP).namespace(&self.habits.namespace).holder(&holder).duration(DURATION);
+            let worker =
+                self.client.lease(GROUP).namespace(&self.habits.namespace).holder(&holder).narrow_duration(DURATION);
             let worker = worker.drain(Duration::from_millis(DRAIN_MS)).reclaim(self.rng.random_bool(0.85));
             let Ok(Ok(mut group)) = timeout(self.between(500, 8_000), worker.shard_group(count)).await else {
                 continue;

@@ -72,7 +72,8 @@ impl<E: Environment> User<E> {
 
     /// Makes a request of the SDK with the share, the priority and the times of these terms.
     pub(crate) fn lease_on(&mut self, name: &str, holder: &str, duration: Duration, terms: Terms) -> LeaseBuilder {
-        let mut lease = self.client.lease(name).namespace(&self.habits.namespace).holder(holder).duration(duration);
+        let mut lease =
+            self.client.lease(name).namespace(&self.habits.namespace).holder(holder).narrow_duration(duration);
         lease = lease.claim_first(self.rng.random_bool(0.3)).priority(terms.priority);
         lease = match terms.share {
             Some(Share { limit: 0, .. }) => lease.shared(),
@@ -109,5 +110,18 @@ impl<E: Environment> User<E> {
         let holder = self.pick(&queue).holder;
         self.environment.record(HistoryEvent::Successor { lease: self.full_name(name), holder: holder.clone() });
         Some(holder)
+    }
+}
+
+/// Makes a holder rely on its lease almost until the deadline. The default margin would hide an early expiry.
+pub trait NarrowMargin {
+    /// Sets the duration, and the least careful timing that goes with it.
+    #[must_use]
+    fn narrow_duration(self, duration: Duration) -> Self;
+}
+
+impl NarrowMargin for LeaseBuilder {
+    fn narrow_duration(self, duration: Duration) -> Self {
+        self.duration(duration).stop_before((duration / 20).min(Duration::from_millis(250))).renew_every(duration / 3)
     }
 }

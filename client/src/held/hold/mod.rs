@@ -139,6 +139,8 @@ struct State {
     /// The deadline on the clock that the user can read. Only renewals change it, so programs notice them by it.
     shown_deadline: Readings,
     lost: Option<LostReason>,
+    /// Set once the program has been told that the hold has ended.
+    is_end_known: bool,
     /// Set once the program has released the hold, which it may do after a loss.
     released: bool,
     /// The time until which the hold can be renewed, if its holder was asked to yield.
@@ -197,6 +199,7 @@ impl Hold {
             deadline,
             shown_deadline,
             lost: None,
+            is_end_known: false,
             released: false,
             yield_at: None,
             error: None,
@@ -377,6 +380,18 @@ impl Hold {
         }
         self.not_renewed();
         self.state().lost.clone()
+    }
+
+    /// Returns why the hold has ended, like [`Self::lost`], for a caller that tells the program.
+    pub(crate) fn reveal_loss(&self) -> Option<LostReason> {
+        self.lost().inspect(|_| self.state().is_end_known = true)
+    }
+
+    /// Reveals a loss, and returns it only if the program has not been told before.
+    pub(crate) fn reveal_unknown_loss(&self) -> Option<LostReason> {
+        let was_known = self.state().is_end_known;
+        let is_loss = |reason: &LostReason| matches!(reason, LostReason::NotRenewed(_) | LostReason::Ended { .. });
+        self.reveal_loss().filter(|reason| !was_known && is_loss(reason))
     }
 
     /// Returns the time since the deadline, or `None` if the application has released the hold.

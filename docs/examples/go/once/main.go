@@ -33,8 +33,7 @@ func main() {
 		run.SetResult(tenure.HoldResult{Failed: rows == 0, Message: fmt.Sprint(rows, " rows")})
 		return nil // This completes the run.
 	}
-	options := tenure.OnceOptions{LeaseOptions: tenure.LeaseOptions{ExpireOnPanic: true}}
-	ran, err := client.RunOnce(ctx, "daily-report", due, options, report)
+	ran, err := client.RunOnce(ctx, "daily-report", due, tenure.OnceOptions{}, report)
 	if err != nil {
 		log.Fatal(err)
 	}

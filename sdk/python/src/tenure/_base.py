@@ -109,13 +109,17 @@ class BaseLease:
         self._block_owner: object = None
         # The entry of a lock that this object stands for.
         self._entry = object()
+        # An exception that was being handled before the work began is no error of that work.
+        self._earlier_error = sys.exc_info()[1]
 
     def __repr__(self) -> str:
-        return f"<Lease {self.namespace}/{self._hold.own_name} token={self.token} {self.lost_reason or 'HELD'}>"
+        return f"<Lease {self.namespace}/{self._hold.own_name} token={self.token} {self._hold.reason() or 'HELD'}>"
 
     def remaining(self) -> float:
         """Returns the seconds for which you may rely on the lease without a renewal. 0 is final."""
-        return self._hold.remaining()
+        left = self._hold.remaining()
+        self._hold.reveal(not left)
+        return left
 
     @property
     def valid(self) -> bool:
@@ -125,7 +129,7 @@ class BaseLease:
     @property
     def lost_reason(self) -> str | None:
         """Returns why the hold is over, or None. docs/reference/python.md lists the reasons."""
-        return self._hold.reason()
+        return None if self.valid else self._hold.reason()
 
     @property
     def yield_in(self) -> float | None:
@@ -167,6 +171,7 @@ class BaseLease:
         self._hold.listen(lambda: self._was_lost() and start())
 
     def _lost_error(self) -> LeaseLost:
+        self._hold.reveal(True)
         return lost_error(self._hold)
 
     def _has_left(self) -> bool:
@@ -179,8 +184,22 @@ class BaseLease:
         was_entered = self._entry in self._hold.entries
         self._hold.entries.discard(self._entry)
         if self._hold.entries:
-            return Job.done(was_entered and self.valid)
+            return Job.done(was_entered and not self._hold.is_over())
         return self._session.release(self._hold, as_loss=as_loss, successor=successor)
+
+    def _judge_release(self, has_lasted: bool) -> bool:
+        """Raises LeaseLost if only the release has revealed a loss, unless that would hide an error of the work."""
+        if self._hold.is_loss_unknown() and sys.exc_info()[1] in (None, self._earlier_error):
+            raise self._lost_error()
+        return has_lasted
+
+    def _leave_after_error(self) -> Job[bool]:
+        """Ends the hold of work that has raised. Threads that it has started may still be working."""
+        hold = self._hold
+        if not hold.has_callback if hold.release_on_error is None else hold.release_on_error:
+            return self._release()
+        hold.entries.clear()
+        return self._session.leave_to_expire(hold)
 
     def _was_lost(self) -> bool:
         return not self.valid and not self._hold.resigned
@@ -204,11 +223,7 @@ class BaseLease:
         # An outer block of a reentrant lock may still handle the exception.
         if is_outermost := self._hold.entries <= {self._entry}:
             note_end(self._hold, kind, sys.exc_info()[1])
-        if kind and is_outermost and not self._hold.release_on_error:
-            self._hold.entries.clear()
-            job = self._session.leave_to_expire(self._hold)
-        else:
-            job = self._release()
+        job = self._leave_after_error() if kind and is_outermost else self._release()
         try:
             yield job
         except TenureError as error:
@@ -225,7 +240,7 @@ class BaseLost:
 
     def is_set(self) -> bool:
         """Tells whether the hold is over, by the clock."""
-        return self._hold.is_over()
+        return self._hold.reveal(self._hold.is_over())
 
     __bool__ = is_set
 
@@ -294,6 +309,7 @@ class BaseLock(Generic[L]):
         lease = self._lease_type(self._client._session, hold)
         self._acquired.ends_acquire(owner)
         hold.entries.add(lease._entry)
+        hold.reveal(not self._raise_on_loss)
         holds[self._key(owner)] = hold
         return lease
 

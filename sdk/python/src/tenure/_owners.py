@@ -69,7 +69,7 @@ class Owned(Generic[L]):
                 return lease
         raise Misuse("the lock is not acquired; call release once for each acquire that has returned a lease")
 
-    def release(self, owner: object) -> Job[bool]:
+    def release(self, owner: object) -> tuple[L, Job[bool]]:
         """Releases what `take` returns. Another owner whose lease this ends by mistake keeps it, or is told."""
         has_failed = owner in self._empty_handed
         self._empty_handed.discard(owner)
@@ -87,7 +87,7 @@ class Owned(Generic[L]):
                 "Release only after an acquire that has returned a lease.",
                 lease.name,
             )
-        return lease._release(as_loss=as_loss)
+        return lease, lease._release(as_loss=as_loss)
 
     def _forget_released(self, owner: object) -> None:
         """Keeps the subleases that an owner has released without the lock from hiding those that it still has."""

@@ -53,7 +53,8 @@ async fn lines_name_the_socket_and_the_request_that_the_cluster_has() -> anyhow:
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let file = fs::metadata(guard.path())?;
     let socket = format!("{}:{}", file.dev(), file.ino());
-    ensure!(lines[0] == format!(r#"{{"v":1,"process":{process},"boot":"{}","socket":"{socket}"}}"#, boot.trim()));
+    let (pid, boot) = (std::process::id(), boot.trim());
+    ensure!(lines[0] == format!(r#"{{"v":1,"process":{process},"pid":{pid},"boot":"{boot}","socket":"{socket}"}}"#));
     let id = lines[1].parse::<Value>()?["add"].as_str().context("it is an add")?.to_owned();
     ensure!(lines[1] == format!(r#"{{"add":"{id}","namespace":"default","name":"job","holder":"me","kind":"lease"}}"#));
 

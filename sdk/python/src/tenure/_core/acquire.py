@@ -74,17 +74,17 @@ class LeaseOptions(TypedDict, total=False):
     claim_first: bool
     """False to return a grant from the queue before its first renewal, until which it lasts 2 s. Default: True."""
     release_on_error: bool
-    """False leaves the lease to expire if its block raises, because other threads may still work. Default: True."""
+    """False leaves the lease to expire if the work raises, because other threads may still work. Default: True for a
+    `with` block, and False for a function that the SDK calls."""
     guarded: bool
     """True to register with the guard that TENURE_GUARD names, which ends the lease if this process dies. Set it to
-    False if the lease protects something that outlives this process, such as a child process or an address.
-    Default: True."""
+    False if the lease protects something that outlives this process, such as an address. Default: True."""
     duration: float | Timespan
     """The seconds for which the lease outlives its last renewal. Default: 15."""
     stop_before: float | Timespan
-    """The seconds that work has between `lost` and the deadline. Default: 5 % of the duration, at most 0.25."""
+    """The seconds that work has between `lost` and the deadline. Default: a third of the duration."""
     renew_every: float | Timespan
-    """The seconds between renewals. Default and maximum: a third of the duration, or less with a long stop_before."""
+    """The seconds between renewals. Default: 2/15 of the duration. The maximum is a third of it."""
     retention: float | Timespan
     """The seconds for which the lease is kept without a holder, if this creates it. Default: 3600."""
     preempt_after: float | Timespan
@@ -118,7 +118,7 @@ class Spec:
         self.path = lease_path(self.namespace, name)
         duration = options.get("duration", DEFAULT_DURATION)
         self.terms = Terms.of(duration, options.get("stop_before"), options.get("renew_every"))
-        if not isinstance(release_on_error := options.get("release_on_error", True), bool):
+        if not isinstance(release_on_error := options.get("release_on_error"), (bool, type(None))):
             raise Misuse(f"release_on_error must be True or False, not {release_on_error!r}")
         self.release_on_error = release_on_error
         if not isinstance(guarded := options.get("guarded", True), bool):

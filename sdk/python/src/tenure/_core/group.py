@@ -112,7 +112,7 @@ class Group:
                 hold.given_back = True
                 hold.end("CLOSED")
         await self.leave()
-        await self._give_back(self._holds.values(), self.spec.terms.stop_before)
+        await self._give_back(self._holds.values(), self.spec.terms.notice)
 
     async def _keep_place(self) -> None:
         if self.spec.options.get("reclaim"):

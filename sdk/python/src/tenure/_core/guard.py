@@ -112,7 +112,8 @@ class Guard:
             self._socket.connect(self._path)
             asyncio.get_running_loop().add_reader(self._socket.fileno(), self._read)
             process_id = _process_ids.setdefault(process(), os.urandom(16).hex())
-            hello = {"v": 1, "process": process_id, "boot": _boot_id(), "socket": f"{file.st_dev}:{file.st_ino}"}
+            identity = {"boot": _boot_id(), "socket": f"{file.st_dev}:{file.st_ino}"}
+            hello = {"v": 1, "process": process_id, "pid": os.getpid(), **identity}
             self._send(_line(hello) + b"".join(self._open.values()))
         except Exception as error:
             # This includes the AttributeError of a system without Unix sockets.

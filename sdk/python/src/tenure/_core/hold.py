@@ -41,6 +41,8 @@ class Terms(NamedTuple):
     duration: float
     stop_before: float
     renew_every: float
+    # The time between telling the holder and a release that the SDK sends without it, as when a client is closed.
+    notice: float = 0
 
     @staticmethod
     def of(duration: float, stop_before: float | None = None, renew_every: float | None = None) -> Terms:
@@ -48,14 +50,16 @@ class Terms(NamedTuple):
         if not 0.1 <= duration <= 86_400:
             raise Misuse(f"duration must be 0.1 to 86400 seconds, not {duration}")
         duration = round(duration, 3)
+        notice = min(duration / 20, 0.25) if stop_before is None else stop_before
         if stop_before is None:
-            stop_before = min(duration / 20, 0.25)
+            stop_before = duration / 3
         if not 0 <= stop_before <= duration / 2:
             raise Misuse(f"stop_before must be 0 to {duration / 2} seconds, which is half the duration")
-        longest = min(duration / 3, (safe_duration(duration) - stop_before) / 2)
-        if renew_every is not None and not 0 < renew_every <= longest:
-            raise Misuse(f"renew_every must be above 0 and at most {longest:.3f} seconds, to leave time for retries")
-        return Terms(duration, stop_before, renew_every or longest)
+        if renew_every is not None and not 0 < renew_every <= duration / 3:
+            raise Misuse(f"renew_every must be above 0 and at most {duration / 3:.3f} seconds, a third of the duration")
+        # Two renewals fit into the time until the lease is given up.
+        longest = (safe_duration(duration) - stop_before) / 2
+        return Terms(duration, stop_before, min(renew_every or duration * 2 / 15, longest), notice)
 
     def may_act_before_claim(self, valid_for: float, elapsed: float) -> bool:
         """Tells whether enough is left of a grant from the queue. Only a clock that stood still leaves too much."""
@@ -106,7 +110,10 @@ class Hold:
         self.yields = False
         # The flag is set once a release is sent, or must not be sent any more.
         self.given_back = False
-        self.release_on_error = True
+        # None releases after an error unless the hold `has_callback`.
+        self.release_on_error: bool | None = None
+        # The flag is set once the program has been told that the hold is over, or has asked not to be.
+        self.is_end_known = False
         # The flag is set if the SDK calls the work, and so knows when it ends. Closing the client waits for that.
         self.has_callback = False
         # The signal is set when the program has released the hold, or its callback has ended.
@@ -160,6 +167,16 @@ class Hold:
     def reason(self) -> str | None:
         """Returns why the hold is over, or None while it lasts."""
         return "FORKED" if self.inherited else None if self.remaining() else self._ends[None].reason
+
+    def reveal(self, is_over: bool) -> bool:
+        """Returns an answer for the program, and notes if it tells of the end."""
+        if is_over:
+            self.is_end_known = True
+        return is_over
+
+    def is_loss_unknown(self) -> bool:
+        """Tells whether the hold was lost, and the program has not been told."""
+        return not self.is_end_known and self.reason() not in (None, "FORKED", *_OWN_ENDS)
 
     def renewed(self, sent: Instant, duration: float) -> None:
         """Extends the hold, unless the answer comes too late. Only the background thread calls this."""

@@ -42,10 +42,10 @@ def is_renewal_slow(took: float, interval: float) -> bool:
 
 def hedge_delays(interval: float, left: float, *, is_dense: bool) -> list[float]:
     """Returns the times of the hedges of a renewal, counted from its first attempt."""
-    first = min(interval, left / 2)
+    first = left / 2
     spacing = max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING)
     dense = [delay for number in range(MAX_HEDGES) if (delay := first + number * spacing) < left]
-    return dense if is_dense and len(dense) > USUAL_HEDGES else [first, 1.5 * interval]
+    return dense if is_dense and len(dense) > USUAL_HEDGES else [first, 1.5 * max(first, interval)]
 
 
 def claim_hedges(first: float, *, is_dense: bool) -> list[float]:

@@ -44,15 +44,12 @@ class ReleaseCall(Call):
     async def _hedge(
         self, exchange: Exchange, request: Request, delay: float, undecided: set[Exchange]
     ) -> tuple[Exchange, Json]:
-        """Returns only if its response decides the call. Leaves `undecided` if it is known to have had no effect."""
+        """Returns only if it has a response. Leaves `undecided` if it is known to have had no effect."""
         await asyncio.sleep(delay)
         try:
             answer = await exchange.send(request, SHORT_TIMEOUT)
-            # Only the first attempt can tell whether it has ended the hold, or the hold had expired before.
-            if self.in_doubt or answer.get("outcome") in ("RELEASED", "BARRED"):
-                await exchange.finish()
-                return exchange, answer
-            undecided.remove(exchange)
+            await exchange.finish()
+            return exchange, answer
         except TenureError as error:
             if isinstance(error, NotApplied):
                 undecided.remove(exchange)

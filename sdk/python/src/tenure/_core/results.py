@@ -50,9 +50,14 @@ def next_field(run: NextRun) -> Json:
     return {name: timestamp(time) for name, time in zip(("dueTime", "startBy", "finishBy"), run) if time}
 
 
+def result_field(result: HoldResult | None) -> Json:
+    """Returns the field of a request for a result, if there is one."""
+    if not result:
+        return {}
+    return {"result": {"failed": result.failed, "code": result.code, "message": truncated(result.message)}}
+
+
 async def report(call: Call, request: Request, result: HoldResult | None, next_run: NextRun | None = None) -> Json:
     """Sends a release or a completion with its result and the next run."""
     fields: Json = {"next": next_field(next_run)} if next_run else {}
-    if result:
-        fields["result"] = {"failed": result.failed, "code": result.code, "message": truncated(result.message)}
-    return await call.unary(request._replace(fields={**request.fields, **fields}))
+    return await call.unary(request._replace(fields={**request.fields, **fields, **result_field(result)}))

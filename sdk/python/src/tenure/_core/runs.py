@@ -61,6 +61,7 @@ async def complete(session: Session, hold: Hold, result: HoldResult | None) -> N
         if error.reason not in ("HOLD_ENDED", "LEASE_NOT_FOUND"):
             raise
         hold.rejected(error.metadata.get("reason", "UNKNOWN_TOKEN"))
+        hold.reveal(True)
         raise lost_error(hold) from None
     # The cluster ignores the result of a second completion, so the release must bring it.
     hold.is_done, hold.result = True, hold.result or result

@@ -10,7 +10,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Generic
 
-from .._errors import Misuse, Refused, TenureError
+from .._errors import Misuse, Refused
+from .._info import seconds_of
 from . import clock
 from .bid import successor_field
 from .guard import Guard
@@ -20,7 +21,7 @@ from .keepalive import Keepalive
 from .release_call import ReleaseCall
 from .releases import Releases
 from .reports import json_of
-from .results import report
+from .results import report, result_field
 from .runtime import Coro, Outcome, Runtime, T, drain, keep, log, process
 from .settings import Settings
 from .transport import Call, Transport, lease_path
@@ -76,7 +77,7 @@ class Session(Transport):
     def release(self, hold: Hold, *, as_loss: bool = False, successor: str = "") -> Job[bool]:
         """Ends the belief at once, and then the hold. The job tells whether the hold lasted until now.
 
-        With `as_loss` the holder is told, and has its `stop_before` before anybody else gets the lease.
+        With `as_loss` the holder is told, and has its notice before anybody else gets the lease.
         """
         lasted = hold.end("RELEASED", resigned=not as_loss)
         if hold.inherited or hold.given_back:
@@ -85,7 +86,7 @@ class Session(Transport):
         hold.given_back = True
         # What happens before the background thread sends the release must not change its report.
         hold.report_header()
-        release = self.give_back(hold, hold.terms.stop_before if as_loss and lasted else 0, successor)
+        release = self.give_back(hold, hold.terms.notice if as_loss and lasted else 0, successor)
         is_awaited = hold.reason() in AWAITING_RELEASE
         job = Job.cleanup(self, self._wait_briefly(release) if is_awaited else release)
         # This comes after the release has begun, so that a `close` that waits for the work also waits for that.
@@ -116,7 +117,8 @@ class Session(Transport):
     async def _report_without_release(self, hold: Hold) -> None:
         """Sends the report of a hold that is left to expire. Retries silently until the request timeout."""
         with suppress(MemoryError):
-            fields = {"token": hold.token, "report": json_of(hold.report_header())}
+            failure = hold.result if hold.result and hold.result.failed else None
+            fields = {"token": hold.token, "report": json_of(hold.report_header()), **result_field(failure)}
             request = Request("POST", lease_path(hold.namespace, hold.name) + "/report", fields)
             begun, failures = clock.now(), 0
             while clock.since(begun) < self.settings.request_timeout:
@@ -164,7 +166,7 @@ class Session(Transport):
         for hold in self.keepalive.due:
             if not hold.end("CLOSED"):
                 continue
-            self.clean_up(self._await_work(hold) if hold.has_callback else self.give_back(hold, hold.terms.stop_before))
+            self.clean_up(self._await_work(hold) if hold.has_callback else self.give_back(hold, hold.terms.notice))
         await drain(self.tasks)
         await drain(self.cleanups)
         for endpoint in self.endpoints:
@@ -185,7 +187,8 @@ class Session(Transport):
         hold.given_back = True
         self.runtime.last_release = max(self.runtime.last_release, self.runtime.loop.time() + delay)
         await asyncio.sleep(delay)
-        return await self.releases.send(lambda: self._send_release(hold, successor))
+        begun = clock.now()
+        return await self.releases.send(lambda: self._send_release(hold, successor, begun))
 
     async def _complete_if_final(self, hold: Hold) -> None:
         if hold.is_final and not hold.is_done and hold.resigned:
@@ -195,32 +198,19 @@ class Session(Transport):
                 await report(Call(self), request, hold.result or hold.default_result, hold.next_run)
             hold.is_done = True
 
-    async def _send_release(self, hold: Hold, successor: str) -> bool:
-        call, path = ReleaseCall(self), lease_path(hold.namespace, hold.name)
-        result = hold.result or hold.default_result
+    async def _send_release(self, hold: Hold, successor: str, begun: clock.Instant) -> bool:
+        path = lease_path(hold.namespace, hold.name)
         fields = {"token": hold.token, **successor_field(successor)}
         request = Request("POST", path + "/release", fields, hold.report_header())
         await self._complete_if_final(hold)
-        answer = await report(call, request, result)
+        answer = await report(ReleaseCall(self), request, hold.result or hold.default_result)
         hold.registration.drop()
-        if answer.get("outcome") == "RELEASED":
-            return True
-        if answer.get("outcome") == "ALREADY_RELEASED" and (call.in_doubt or await self._was_released_last(hold)):
+        # A release during this call was a retry or a proxy's copy. The slack covers rounding and a slewed clock.
+        ago = seconds_of(answer.get("releasedAgo"))
+        if answer.get("outcome") == "RELEASED" or (ago is not None and ago <= clock.since(begun) * 1.1 + 0.005):
             return True
         hold.ended_unnoticed()
         return False
-
-    async def _was_released_last(self, hold: Hold) -> bool:
-        """Tells whether a hold has ended by a release, and nobody has held the lease since.
-
-        A replica repeats a release when its raft leader dies, and then answers that the hold was over before.
-        """
-        try:
-            lease = (await Call(self).unary(Request("GET", lease_path(hold.namespace, hold.own_name), {})))["lease"]
-        except TenureError:
-            return False
-        newest: dict[str, Any] = next(iter(lease.get("recentHolds", [])), {})
-        return int(newest.get("token", 0)) == hold.token and newest.get("endReason") == "RELEASED"
 
 
 class Job(Generic[T]):

@@ -23,17 +23,20 @@ _GROUP_LABEL = "tenure.dev/group"
 
 
 def election_spec(namespace: str, name: str, options: Mapping[str, Any]) -> Spec:
-    """Describes the lease of an election. The default times have the proportions of client-go."""
+    """Describes the lease of an election."""
     options = checked(options, LeaseOptions)
     refuse_share(options, "an election")
     if options.get("reclaim"):
         raise Misuse("an election cannot reclaim, because two candidates would lead; leave reclaim out")
     if "release_on_error" in options:
         raise Misuse("an election's lease always expires if its work raises; leave release_on_error out")
-    duration = options.get("duration", DEFAULT_DURATION)
     labels = {**options.get("labels", {}), "tenure.dev/kind": "election"}
-    defaults = {"stop_before": duration / 3, "renew_every": duration * 2 / 15}
-    return Spec(namespace, name, {**defaults, **options, "labels": labels})
+    return Spec(namespace, name, {**options, "labels": labels})
+
+
+def _presence_timing(duration: float, renewals: int) -> dict[str, Any]:
+    """Returns the times of a lease that protects no work, and so needs almost no time to stop."""
+    return {"duration": duration, "stop_before": min(duration / 20, 0.25), "renew_every": round(duration, 3) / renewals}
 
 
 def heartbeat_spec(node: str, options: Mapping[str, Any]) -> Spec:
@@ -41,7 +44,7 @@ def heartbeat_spec(node: str, options: Mapping[str, Any]) -> Spec:
     options = checked(options, LeaseOptions)
     refuse_share(options, "a heartbeat")
     node, duration = node or socket.gethostname().lower(), options.get("duration", 40.0)
-    defaults = {"holder": node, "duration": duration, "renew_every": duration / 4, "reclaim": True}
+    defaults = {**_presence_timing(duration, 4), "holder": node, "reclaim": True}
     return Spec(NODES_NAMESPACE, node, {**defaults, **options}).of_kind("heartbeat")
 
 
@@ -51,7 +54,8 @@ def member_spec(namespace: str, group: str, member: str, options: LeaseOptions) 
     member = member or options.get("holder") or unique_holder()
     labels = {**options.get("labels", {}), _GROUP_LABEL: digest(group)}
     name = safe_name(f"{group}.member-{digest(member)}")
-    return Spec(namespace, name, {"reclaim": True, **options, "holder": member, "labels": labels})
+    timing = _presence_timing(checked(options, LeaseOptions).get("duration", DEFAULT_DURATION), 3)
+    return Spec(namespace, name, {**timing, "reclaim": True, **options, "holder": member, "labels": labels})
 
 
 def group_selector(group: str) -> str:
@@ -113,7 +117,7 @@ class Standing:
         """Keeps requests from waiting behind a hold that was revoked, or has outlasted an outage at the cluster."""
         has_outlasted = hold.reason() == "NOT_RENEWED" and not self.spec.options.get("reclaim")
         if (has_outlasted or hold.reason() == "REVOKED") and not hold.given_back:
-            self.session.clean_up(self.session.give_back(hold, hold.terms.stop_before))
+            self.session.clean_up(self.session.give_back(hold, hold.terms.notice))
 
     async def _run(self) -> None:
         while True:

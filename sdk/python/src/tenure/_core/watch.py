@@ -63,8 +63,8 @@ class Source(Protocol[T]):
 
     contact: Contact
 
-    def latest(self) -> T | None:
-        """Returns the last item, if each item replaces the one before."""
+    def latest(self) -> list[T]:
+        """Returns the last item, if there is one and each item replaces the one before."""
 
     async def next(self) -> list[T]:
         """Returns the items of the next message, which may be none."""
@@ -87,9 +87,9 @@ class Events:
         self.contact = contact = Contact(clock.now())
         self._call.on_failure = lambda: contact.failed(clock.now())
 
-    def latest(self) -> Event | None:
-        """Returns None, because an event is never repeated."""
-        return None
+    def latest(self) -> list[Event]:
+        """Returns nothing, because an event is never repeated."""
+        return []
 
     async def next(self) -> list[Event]:
         """Returns the next events. The initial ones come as a whole, because a watch cannot resume among them."""
@@ -159,9 +159,9 @@ class Views(Generic[T]):
         self._last: list[T] = []
         self.contact = self._events.contact
 
-    def latest(self) -> T | None:
+    def latest(self) -> list[T]:
         """Returns the last value, if there is one."""
-        return copy(self._last[0]) if self._last else None
+        return [copy(value) for value in self._last]
 
     async def next(self) -> list[T]:
         """Returns the new value, if there is one."""
@@ -178,7 +178,7 @@ class Views(Generic[T]):
             if event.type == "DELETED":
                 del self._leases[key]
         earlier, self._last = self._last, [self._view(self._leases.values())]
-        return [] if earlier == self._last else [copy(self._last[0])]
+        return [] if earlier == self._last else self.latest()
 
     def close(self) -> None:
         """Closes the connection."""
@@ -196,6 +196,8 @@ class Feed(Generic[T]):
         self._has_begun = False
         # Whether the watch has contact, and what the caller was last told of that.
         self._is_current = self._told_current = True
+        # The earliest time at which `fill` reports lost contact.
+        self._report_at = clock.now()
         self._reader: asyncio.Task[None] | None = None
         self._lifetime: asyncio.Task[bool] | None = None
 
@@ -205,11 +207,29 @@ class Feed(Generic[T]):
             await self._advance()
 
     async def fill(self, timeout: float | None) -> None:
-        """Waits until there is an item or the feed is closed. Raises TimeoutError."""
+        """Waits until there is an item or the feed is closed. Raises TimeoutError, and NotApplied without contact."""
         if timeout is not None:
             return await within(timeout, self.fill(None))
+        contact = self._source.contact
+        if not self._reader:
+            # Nothing was read while the caller was away, so the watch gets time to reconnect.
+            self._report_at = clock.now().plus(CONTACT_AFTER_FAILURE)
         while not self.items and not self.closed:
-            await self._advance()
+            left = clock.now().until(max(contact.lost_at, self._report_at))
+            try:
+                await self._advance(min(max(left, READ_GRACE), CONTACT_AFTER_FAILURE) if self._has_begun else None)
+                if not self.items and clock.now().until(max(contact.lost_at, self._report_at)) <= 0:
+                    raise NotApplied("the watch has lost contact with a quorum; read again to go on without a gap")
+            except NotApplied:
+                self._told_current, self._report_at = False, clock.now().plus(CONTACT_AFTER_FAILURE)
+                raise
+            if not self._told_current and self._has_heard():
+                self._told_current = True
+                self.items.extend([] if self.items else self._source.latest())
+
+    def _has_heard(self) -> bool:
+        """Tells whether a replica with a quorum has just responded."""
+        return not self._reader and self._source.contact.is_current(clock.now())
 
     async def next_state(self, timeout: float | None) -> tuple[WatchState[T], bool]:
         """Waits through any outage for what `take_state` needs. It takes nothing, because the caller may be gone."""
@@ -224,7 +244,7 @@ class Feed(Generic[T]):
                 if isinstance(error.__cause__, WrongSetup) and not self._has_begun:
                     raise
             self._is_current = self._source.contact.is_current(clock.now())
-        return WatchState(self.items[0] if self.items else self._source.latest(), self._is_current), bool(self.items)
+        return WatchState(next(iter(self.items or self._source.latest()), None), self._is_current), bool(self.items)
 
     def take_state(self, state: WatchState[T], has_item: bool) -> WatchState[T] | None:
         """Marks a result of `next_state` as seen. Returns None at the end of the watch."""

@@ -13,6 +13,7 @@ from .._core import clock, green
 from .._core.acquire import RETRY_DELAY
 from .._core.clock import MAX_SLEEP
 from .._core.hold import Hold
+from .._core.keepalive import lost_error
 from .._core.runtime import T, drain, log
 from .._core.session import Job
 from .._core.threads import Signal, pause_for_memory, start_real
@@ -150,6 +151,8 @@ class Run:
             raise StillRunning(f"the work of the leader of {self._name} did not stop when cancelled; end this process")
         if end.then == "fail" and supervision.work.error:
             raise supervision.work.error
+        if end.then != "campaign" and hold.reason() == "NOT_HOLDER":
+            raise lost_error(hold)
         return end.then == "campaign"
 
     def _advance_campaign(self) -> float | None:

@@ -73,7 +73,7 @@ class Supervision:
             log.warning("The task of the leader of %s was cancelled, so its lease expires. %s", hold.name, advice)
         hold.reporter.stop_cause = _REPORTED_CAUSES.get(self.policy.reason, "")
         if not end.release:
-            hold.reporter.note_work(type(work.error) if work.error else None, work.error)
+            note_end(hold, type(work.error) if work.error else None, work.error)
             return session.leave_to_expire(hold)
         note_end(hold, None, None)
         return session.release(hold, successor=self._term._successor)

@@ -12,7 +12,7 @@ class Lost(BaseLost):
 
     def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the hold is over."""
-        return self._hold.wait(optional_seconds("timeout", timeout))
+        return self._hold.reveal(self._hold.wait(optional_seconds("timeout", timeout)))
 
 
 class YieldRequested(BaseYieldRequested):
@@ -47,9 +47,10 @@ class Lease(BaseLease):
     def release(self, *, successor: str = "") -> bool:
         """Ends the hold, and tells whether it lasted until now. After an error the client goes on trying.
 
-        The waiter with the holder name `successor` is next, if there is one.
+        Raises LeaseLost if the lease was lost and no check has told you so, unless another exception is on its way. The
+        waiter with the holder name `successor` is next, if there is one.
         """
-        return self._release(successor=successor).wait()
+        return self._judge_release(self._release(successor=successor).wait())
 
     def __enter__(self) -> Lease:
         self._begin_block(caller())
@@ -80,8 +81,9 @@ class Lock(BaseLock[Lease]):
         return self._hand_out(owner, hold)
 
     def release(self) -> bool:
-        """Releases what `acquire` has returned, and tells whether it lasted until now. Raises Misuse without one."""
-        return self._acquired.release(caller()).wait()
+        """Releases what `acquire` has returned, as `Lease.release` does. Raises Misuse without one."""
+        lease, release = self._acquired.release(caller())
+        return lease._judge_release(release.wait())
 
     def __enter__(self) -> Lease:
         owner = caller()

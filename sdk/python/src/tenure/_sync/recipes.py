@@ -31,7 +31,7 @@ class Watch(BaseWatch[T]):
     """An iterator for one reader that resumes on another replica. It begins with its block, or else its first item."""
 
     def next(self, timeout: float | Timespan | None = None) -> T:
-        """Returns the next item. Raises TimeoutError after `timeout` seconds, and NotApplied if no replica answers.
+        """Returns the next item. Raises TimeoutError after `timeout` seconds, and NotApplied if contact is lost.
 
         The next call goes on without a gap after both. Relist means that changes were missed.
         """
@@ -104,7 +104,8 @@ class Election(BaseElection):
 
         def start_work(hold: Hold) -> tuple[Term, Call]:
             term = Term(candidate.session, hold)
-            return term, start(lambda: work(term), "tenure-work")
+            # A shutdown may come before the thread has started.
+            return term, start(lambda: shutdown.is_set() or work(term), "tenure-work")
 
         if not shutdown.is_set():
             callbacks = Callbacks(start, start_work, on_stopped, on_new_leader, check)

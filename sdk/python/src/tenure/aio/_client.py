@@ -75,7 +75,7 @@ class Client(BaseClient):
         """Makes a function run under a lease, which `tenure.current_lease` returns to it.
 
         A call returns None without running if somebody else holds the lease for `timeout` seconds. A loss cancels the
-        function, and the call raises LeaseLost.
+        function, and the call raises LeaseLost. If the function raises, the lease is left to expire.
         """
         lock = self.lease(name, timeout=timeout, **options)
 
@@ -93,7 +93,7 @@ class Client(BaseClient):
         return decorate
 
     def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election:
-        """Returns an election. By default `stop_before` is a third of the duration, and `renew_every` 2/15 of it."""
+        """Returns a candidate in an election, which does nothing until you call `run_until`."""
         return Election(self, election_spec(self.namespace, name, options))
 
     def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:
@@ -196,7 +196,7 @@ class Client(BaseClient):
         return await self._call(calls.history, self._path(name, namespace), limit).result()
 
     async def close(self) -> None:
-        """Ends all calls. Leases that are still held are lost at once, and released after their `stop_before`.
+        """Ends all calls. Leases that are still held are lost at once, and released after 0.25 s or your `stop_before`.
 
         The lease of an election's work or of a singleton is released when that function has ended. If it needs longer
         than its `stop_before`, or than a third of the duration up to 5 s, the lease is left to expire.

@@ -15,7 +15,7 @@ class Lost(BaseLost):
 
     async def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the hold is over."""
-        return await self._hold.ended(optional_seconds("timeout", timeout))
+        return self._hold.reveal(await self._hold.ended(optional_seconds("timeout", timeout)))
 
 
 class YieldRequested(BaseYieldRequested):
@@ -52,9 +52,10 @@ class Lease(BaseLease):
     async def release(self, *, successor: str = "") -> bool:
         """Ends the hold, and tells whether it lasted until now. After an error the client goes on trying.
 
-        The waiter with the holder name `successor` is next, if there is one.
+        Raises LeaseLost if the lease was lost and no check has told you so, unless another exception is on its way. The
+        waiter with the holder name `successor` is next, if there is one.
         """
-        return await self._release(successor=successor).result()
+        return self._judge_release(await self._release(successor=successor).result())
 
     async def __aenter__(self) -> Lease:
         self._begin_block(_task())
@@ -118,8 +119,9 @@ class Lock(BaseLock[Lease]):
         return self._hand_out(owner, hold)
 
     async def release(self) -> bool:
-        """Releases what `acquire` has returned, and tells whether it lasted until now. Raises Misuse without one."""
-        return await self._acquired.release(_task()).result()
+        """Releases what `acquire` has returned, as `Lease.release` does. Raises Misuse without one."""
+        lease, release = self._acquired.release(_task())
+        return lease._judge_release(await release.result())
 
     async def __aenter__(self) -> Lease:
         owner = _task()

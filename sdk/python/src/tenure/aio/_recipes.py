@@ -31,7 +31,7 @@ class Watch(BaseWatch[T]):
     """An iterator for one reader that resumes on another replica. It begins with its block, or else its first item."""
 
     async def next(self, timeout: float | Timespan | None = None) -> T:
-        """Returns the next item. Raises TimeoutError after `timeout` seconds, and NotApplied if no replica answers.
+        """Returns the next item. Raises TimeoutError after `timeout` seconds, and NotApplied if contact is lost.
 
         The next call goes on without a gap after both. Relist means that changes were missed.
         """
@@ -104,7 +104,7 @@ class Election(BaseElection):
 
             async def run_work() -> object:
                 # A blocked event loop may start this task long after the election.
-                return None if term.cancel_reason else finished(await work(term))
+                return None if term.cancel_reason or shutdown.is_set() else finished(await work(term))
 
             return term, start.start(call, run_work, "tenure-work")
 

@@ -42,7 +42,7 @@ class ShardGroup(BaseShardGroup[Lease]):
         await self._leave().result()
 
     async def close(self, *, keep: bool = False) -> None:
-        """Leaves. Shards that are still held are lost at once, and released after their `stop_before`.
+        """Leaves. Shards that are still held are lost at once, and released after 0.25 s, or a `stop_before` you set.
 
         With `keep` they are not released, so a worker with the same `holder` and `reclaim` gets them within their
         duration.

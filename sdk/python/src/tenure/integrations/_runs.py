@@ -103,7 +103,7 @@ class DueRun:
             time = lease.due_time
         run = self._client.once(self._name, time, timeout=timeout, duration=duration).acquire()
         if run and run.previous_due_time and is_due_after and not is_due_after(run.previous_due_time):
-            run.release()
+            run._release().wait()
             return None
         if run:
             self._announce(run._hold)

@@ -75,16 +75,15 @@ class _Claim(NamedTuple):
                 if self.lease:
                     if self.due:
                         self.due.take_back(self.lease)
-                    self.lease.release()
+                    self.lease._release().wait()
 
     def ended_with(self, events: list[Any]) -> list[Any]:
-        """Returns the events of the job. The release of a failed run keeps its block from completing it."""
+        """Returns the events of the job. The lease of a failed run expires, so its block completes nothing."""
         if self.lease and self.due:
             self.due.pass_overlapped(self.lease)
         if self.lease and (error := _error_of(events)) is not None:
             note_end(self.lease._hold, type(error), error)
-            if isinstance(self.lease, Run):
-                self.lease._release()
+            self.lease._leave_after_error()
         return events
 
     def report_without_lease(self, events: list[Any]) -> None:
@@ -366,7 +365,7 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
             claim.give_up()
             raise
         if lease:
-            lease.release()
+            lease._release().wait()
         return None
 
     def _failure(self, run: _Run, error: TenureError) -> Any:

@@ -156,6 +156,8 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
         last, now = LastRun(client, lease.name), datetime.now(timezone.utc)
 
         def take_back() -> None:
+            # No work has begun, so another host need not wait for the expiry.
+            lease._hold.release_on_error = True
             if due:
                 due.take_back(lease)
             last.take_back()

@@ -107,7 +107,7 @@ class TenureLock(locking.Lock):
 
     def release(self) -> bool:
         with _translated(), suppress(Misuse):
-            return self._leases.release(caller()).wait()
+            return self._leases.release(caller())[1].wait()
         return False
 
     def __enter__(self, *args: Any, **kwargs: Any) -> Self:
@@ -237,7 +237,7 @@ class TenureDriver(coordination.CoordinationDriverCachedRunWatchers, coordinatio
             membership = self._memberships.pop(as_bytes(group_id), None)
             # Another coordinator with the same member id may have joined.
             name = _member_name(group_id, self._member_id)
-            if not (membership[0].release() if membership else _break(self.client, name)):
+            if not (membership[0]._release().wait() if membership else _break(self.client, name)):
                 raise coordination.MemberNotJoined(group_id, self._member_id)
 
         return self._submit(leave)
@@ -285,7 +285,7 @@ class TenureDriver(coordination.CoordinationDriverCachedRunWatchers, coordinatio
 
     def stand_down_group_leader(self, group_id: bytes) -> bool:
         with _translated():
-            return (lease := self._leaderships.pop(group_id, None)) is not None and lease.release()
+            return (lease := self._leaderships.pop(group_id, None)) is not None and lease._release().wait()
 
     def run_watchers(self, timeout: float | None = None) -> list[Any]:
         results = super().run_watchers(timeout)

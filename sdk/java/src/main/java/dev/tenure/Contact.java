@@ -15,6 +15,10 @@ final class Contact {
         return lostAt - at;
     }
 
+    synchronized void extend(long time) {
+        lostAt += time;
+    }
+
     synchronized void failed(long at) {
         lostAt = Math.min(lostAt, at + AFTER_FAILURE);
     }

@@ -42,10 +42,10 @@ public final class Election {
     private final Candidacy candidacy;
     private final RunSettings settings;
 
-    Election(Acquire acquire, Duration stopBefore) {
+    Election(Acquire acquire) {
         this.acquire = acquire;
         candidacy = new Candidacy(acquire.client().transport.warnings, acquire.guard());
-        settings = new RunSettings(acquire.duration(), stopBefore);
+        settings = new RunSettings(acquire);
     }
 
     /**

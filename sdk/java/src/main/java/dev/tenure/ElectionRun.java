@@ -101,7 +101,7 @@ final class ElectionRun {
     }
 
     private void pauseBeforeRestart(Throwable failure) {
-        long pause = Math.max(RunSettings.renewalInterval(request.duration().toNanos()), Clock.SECOND);
+        long pause = Math.max(request.terms().renewEvery(), Clock.SECOND);
         try {
             Log.warn("the elector of " + name() + " will campaign again, because "
                     + (failure == null ? "its work returned without being cancelled" : "it failed"), failure);
@@ -176,7 +176,7 @@ final class ElectionRun {
         } finally {
             if (!hasStarted) {
                 lease.hold.report.isReceived = false;
-                lease.close();
+                lease.closeUnchecked();
             }
         }
         return hasStarted;

@@ -232,7 +232,8 @@ final class Guard {
             throw new IOException("it accepts no connection");
         }
         progressAt = Clock.now();
-        unwritten.add(line(Map.of("v", 1, "process", PROCESS, "boot", bootId(), "socket", socket)));
+        unwritten.add(line(Map.of(
+                "v", 1, "process", PROCESS, "pid", ProcessHandle.current().pid(), "boot", bootId(), "socket", socket)));
         for (Registration registration : open) {
             unwritten.add(registration.addLine);
         }

@@ -197,14 +197,14 @@ public final class Heartbeat implements AutoCloseable {
                 publish(status(), null);
                 if (hold.ended.join().equals(Hold.REVOKED)) {
                     // A heartbeat has no work for which the next holder would have to wait.
-                    lease.release();
+                    lease.releaseUnchecked();
                 }
             } else if (keepsLease) {
                 hold.registration.drop();
                 hold.ended.complete(ShardSet.KEPT);
             } else if (!hold.ended.isDone()) {
                 hold.report.isShuttingDown = true;
-                lease.release();
+                lease.releaseUnchecked();
             }
         } catch (TenureException failure) {
             releaseFailure = failure;

@@ -73,8 +73,7 @@ public final class HeartbeatBuilder {
 
     /**
      * Sets whether the lease registers with the guard that TENURE_GUARD names, which ends it if this process dies. The
-     * default is true. Set it to false if the lease protects something that outlives this process, such as a child
-     * process or an address.
+     * default is true. Set it to false if the lease protects something that outlives this process, such as an address.
      */
     public HeartbeatBuilder guarded(boolean guarded) {
         lease.guarded(guarded);
@@ -88,9 +87,10 @@ public final class HeartbeatBuilder {
      */
     public Heartbeat start() {
         Acquire request = lease.prepare().as("heartbeat");
-        long interval = renewEvery == null ? request.duration().toNanos() / 4 : renewEvery.toNanos();
-        Hold.Terms longest = request.terms();
-        var terms = new Hold.Terms(longest.stopBefore(), Math.min(interval, longest.renewEvery()), JITTER);
+        long duration = request.duration().toNanos();
+        long interval = renewEvery == null ? duration / 4 : Math.min(renewEvery.toNanos(), duration / 3);
+        // A heartbeat protects no work, so it needs almost no time to stop.
+        var terms = new Hold.Terms(Math.min(duration / 20, 250 * Clock.MILLISECOND), interval, JITTER);
         return Heartbeat.start(request.with(terms, true, request.onQueued(), namespace, retention));
     }
 

@@ -27,10 +27,13 @@ final class Hold {
             return jitter == 0 ? renewEvery : (long) (renewEvery * (1 + jitter * (2 * Math.random() - 1)));
         }
 
-        /** Returns the terms for a duration. A stopBefore of null means the default. */
+        /**
+         * Returns the terms for a duration. A stopBefore of null means the default. Any other is padded, because the
+         * JVM has no unslewed clock, and one that is slowed by 8.3 % misses a tenth of the duration.
+         */
         static Terms of(long duration, Duration stopBefore) {
-            long stop = stopBefore == null ? Math.min(duration / 20, 250 * Clock.MILLISECOND) : stopBefore.toNanos();
-            return new Terms(stop, Math.min(duration / 3, (safeDuration(duration) - stop) / 2));
+            long stop = stopBefore == null ? duration / 3 : Math.min(stopBefore.toNanos() + duration / 10, duration / 3);
+            return new Terms(stop, duration * 2 / 15);
         }
 
         /** Returns the time that one replica has for a claim, so that three can be asked within the 2 s of a grant. */

@@ -78,7 +78,7 @@ final class Keeper {
     synchronized boolean isHeldByThisThread(String name) {
         return leases.stream()
                 .anyMatch(lease -> lease.acquirer == Thread.currentThread() && lease.name().equals(name)
-                        && !lease.remaining().isZero());
+                        && lease.hold.remaining(Clock.now()) > 0);
     }
 
     /** Keeps the leases that a request is about to reclaim from reporting that another process replaced them. */

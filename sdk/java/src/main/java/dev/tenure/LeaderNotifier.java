@@ -112,7 +112,7 @@ final class LeaderNotifier implements AutoCloseable {
     private void follow(Watch watch) throws InterruptedException {
         while (!isClosed) {
             try {
-                List<Watch.Event> events = watch.next().events();
+                List<Watch.Event> events = watch.read().events();
                 if (!clusterId.isEmpty() && !clusterId.equals(watch.clusterId)) {
                     // This candidate may have been announced as the leader of the new cluster already.
                     forgetUnless(events.isEmpty() ? 0 : events.get(0).lease().token());

@@ -33,6 +33,12 @@ public final class Lease implements AutoCloseable {
     private final Acquire request;
     private final AtomicInteger releasesPrepared = new AtomicInteger();
     private volatile boolean isReleaseConfirmed;
+    /** True once the program has been told of the loss. */
+    private volatile boolean isLossKnown;
+    /** True if only the response to the release has shown a loss. */
+    private volatile boolean hadEndedBeforeRelease;
+    /** The time at which the first release was prepared. */
+    private volatile long releaseBegun;
     private final Client client;
     private final String name;
     private final String holder;
@@ -104,8 +110,9 @@ public final class Lease implements AutoCloseable {
             String header = hold.report.header(hold, result, client.isClosed());
             // Nothing was released, so RELEASED would be wrong.
             if (!header.isEmpty() && !header.equals(Report.encode("RELEASED", null))) {
-                var body = Map.of("token", hold.token, "report", Report.json(header));
-                var sent = client.keepTrying(new Call(client.transport, () -> request.path() + "/report", body));
+                var body = new HashMap<String, Object>(Map.of("token", hold.token, "report", Report.json(header)));
+                var failure = result != null && result.failed() ? result : null;
+                var sent = client.keepTrying(request.report("/report", body, failure));
                 Waits.until(sent::isDone, now + Math.min(Report.MAX_WAIT, left / 4));
             }
         } catch (OutOfMemoryError full) {
@@ -187,7 +194,11 @@ public final class Lease implements AutoCloseable {
 
     /** Reads the clock, and returns the time for which this process may rely on the lease. Zero is final. */
     public Duration remaining() {
-        return Duration.ofNanos(hold.remaining(Clock.now()));
+        long left = hold.remaining(Clock.now());
+        if (left == 0 && hold.isLost()) {
+            isLossKnown = true;
+        }
+        return Duration.ofNanos(left);
     }
 
     /** Reads the clock, and throws a {@link LeaseLostException} if the hold is over. */
@@ -212,7 +223,7 @@ public final class Lease implements AutoCloseable {
      * a loop that polls keeps no memory.
      */
     public CompletableFuture<LeaseLostException> lost() {
-        hold.remaining(Clock.now());
+        remaining();
         return lossNotice.future();
     }
 
@@ -271,9 +282,12 @@ public final class Lease implements AutoCloseable {
         }
     }
 
-    /** Throws if closing the client has ended this run before its completion: its work may have returned for that. */
+    /**
+     * Throws if closing the client has ended this run before its completion: its work may have returned for that. A run
+     * that is completed already has no completion that could show whether the cluster still counts a lost hold.
+     */
     void checkNotCutShort() {
-        if (!completed && "RELEASED".equals(hold.ended.getNow(null))) {
+        if (completed ? hold.isLost() : "RELEASED".equals(hold.ended.getNow(null))) {
             check();
         }
     }
@@ -377,10 +391,30 @@ public final class Lease implements AutoCloseable {
      * keeps the interrupt. After an interrupt during the call, the release goes on for that time in the background, and
      * {@link Client#close} waits for it.
      *
+     * @throws LeaseLostException if the lease was lost, and no check or future has shown that yet. The last step of the
+     *     work may then have run beside another holder.
      * @throws TenureException if no replica confirmed it, so that the lease runs out by itself. The release of a
      *     shard is repeated in the background. The release of a lost lease takes at most 1 s, and only logs a failure.
      */
     public void release() throws InterruptedException {
+        releaseUnchecked();
+        checkRelease();
+    }
+
+    /** Throws the loss of a released lease, unless the program has been told of it. */
+    private void checkRelease() {
+        if (!isLossKnown && (hold.isLost() || hadEndedBeforeRelease)) {
+            isLossKnown = true;
+            throw hadEndedBeforeRelease ? revealedLoss() : loss();
+        }
+    }
+
+    /** Returns the loss that only the response to the release has shown, or null. */
+    LeaseLostException revealedLoss() {
+        return hadEndedBeforeRelease ? new LeaseLostException("ENDED_BEFORE_RELEASE", null) : null;
+    }
+
+    void releaseUnchecked() throws InterruptedException {
         if (hold.isLost()) {
             releaseQuietly(LOST_RELEASE_TIMEOUT);
         } else {
@@ -398,10 +432,12 @@ public final class Lease implements AutoCloseable {
         checkedSuccessor(successor);
         if (hold.isLost()) {
             releaseQuietly(LOST_RELEASE_TIMEOUT, successor);
+            checkRelease();
             return;
         }
         try {
             tellRelease(successor);
+            checkRelease();
         } catch (TenureException failure) {
             if (!successor.isEmpty() && failure.rejection != null) {
                 release();
@@ -467,11 +503,18 @@ public final class Lease implements AutoCloseable {
     }
 
     /**
-     * Releases the lease, also on an interrupted thread, and throws nothing. If no replica confirms that, it is
-     * repeated in the background until one does or the client is closed.
+     * Releases the lease, also on an interrupted thread. If no replica confirms that, it is repeated in the background
+     * until one does or the client is closed.
+     *
+     * @throws LeaseLostException as {@link #release} does
      */
     @Override
     public void close() {
+        closeUnchecked();
+        checkRelease();
+    }
+
+    void closeUnchecked() {
         try {
             if (mustExpire) {
                 expire();
@@ -521,13 +564,16 @@ public final class Lease implements AutoCloseable {
         }
     }
 
-    /** Logs a loss that only the response to a release reveals. */
-    private void noteReleaseResponse(Json response, boolean isOnlyAttempt) {
+    /** Notes a loss that only the response to a release reveals. */
+    private void noteReleaseResponse(Json response) {
         hold.registration.drop();
         String outcome = response.text("outcome");
-        boolean hadEnded = outcome.equals("NOT_HOLDER") || outcome.equals("ALREADY_RELEASED")
-                && (isOnlyAttempt || response.get("lease").text("state").equals("EXPIRED"));
-        if (hadEnded && !isReleaseConfirmed && !hold.isLost()) {
+        // A release since the first attempt was a retry or a proxy's copy. The slack covers rounding and a slewed clock.
+        long limit = (Clock.now() - releaseBegun) / 10 * 11 + 5 * Clock.MILLISECOND;
+        boolean isOwn = outcome.equals("RELEASED")
+                || response.has("releasedAgo") && response.duration("releasedAgo").toNanos() <= limit;
+        if (!isOwn && !isReleaseConfirmed && !hold.isLost()) {
+            hadEndedBeforeRelease = true;
             client.transport.losses.add(this, "it was revoked or had expired before its release (" + outcome + ")");
             client.transport.losses.flush();
         }
@@ -582,8 +628,10 @@ public final class Lease implements AutoCloseable {
         Call call = request.report("/release", body, result);
         call.isRelease = true;
         call.report = hold.report.header(hold, result, client.isClosed());
-        releasesPrepared.incrementAndGet();
-        call.onResponse = response -> noteReleaseResponse(response, !call.inDoubt && releasesPrepared.get() == 1);
+        if (releasesPrepared.incrementAndGet() == 1) {
+            releaseBegun = Clock.now();
+        }
+        call.onResponse = this::noteReleaseResponse;
         call.timeout = Math.min(timeout, call.timeout);
         call.attemptTimeout = Math.min(call.attemptTimeout, Math.max(timeout / 3, Clock.SECOND));
         return call;

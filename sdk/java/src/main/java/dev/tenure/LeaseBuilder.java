@@ -23,8 +23,7 @@ public final class LeaseBuilder {
     private Duration duration = Duration.ofSeconds(15);
     private Duration stopBefore;
     private boolean claimFirst = true;
-    /** Null unless the application has set it. */
-    private Boolean releaseOnError;
+    private boolean releaseOnError;
     private boolean guarded = true;
     private byte[] data = {};
     private Map<String, String> labels = Map.of();
@@ -56,9 +55,9 @@ public final class LeaseBuilder {
     }
 
     /**
-     * Sets the time that work has to stop: a hold that is not renewed counts as lost so long before its deadline. It is
-     * at most a third of the duration. The default is a twentieth, and at most 250 ms. For {@link Election#runUntil}
-     * and {@link Elector}, it is a third.
+     * Sets the time that work has to stop: a hold that is not renewed counts as lost so long before its deadline. The
+     * default and maximum is a third of the duration. A smaller value is padded by a tenth of the duration, for clock
+     * slewing.
      */
     public LeaseBuilder stopBefore(Duration stopBefore) {
         this.stopBefore = stopBefore;
@@ -75,9 +74,9 @@ public final class LeaseBuilder {
     }
 
     /**
-     * Sets whether the lease is released if the work of {@link #runOnce} throws, which is the default. A successor can
-     * then start while other threads of that work are in the middle of a step. With false, the lease is lost with the
-     * reason WORK_FAILED, and is left to expire. Elections always do that, and reject true.
+     * Sets whether the lease is released if the work of {@link #runOnce} throws. A successor can then start while other
+     * threads of that work are in the middle of a step. By default, the lease is lost with the reason WORK_FAILED, and
+     * is left to expire. Elections always do that, and reject true.
      */
     public LeaseBuilder releaseOnError(boolean releaseOnError) {
         this.releaseOnError = releaseOnError;
@@ -86,8 +85,7 @@ public final class LeaseBuilder {
 
     /**
      * Sets whether the lease registers with the guard that TENURE_GUARD names, which ends it if this process dies. The
-     * default is true. Set it to false if the lease protects something that outlives this process, such as a child
-     * process or an address.
+     * default is true. Set it to false if the lease protects something that outlives this process, such as an address.
      */
     public LeaseBuilder guarded(boolean guarded) {
         this.guarded = guarded;
@@ -196,12 +194,12 @@ public final class LeaseBuilder {
             throw TenureException.misuse("an election cannot reclaim, because two candidates would lead: leave it out");
         } else if (limit != null || weight != null || shared) {
             throw TenureException.misuse("an election has one leader: leave limit, weight and shared out");
-        } else if (Boolean.TRUE.equals(releaseOnError)) {
+        } else if (releaseOnError) {
             throw TenureException.misuse("an election always lets its lease expire on error: leave releaseOnError out");
         }
         var all = new HashMap<>(labels);
         all.putIfAbsent("tenure.dev/kind", "election");
-        return new Election(prepare(all, null), stopBefore);
+        return new Election(prepare(all, null));
     }
 
     /**
@@ -249,8 +247,8 @@ public final class LeaseBuilder {
 
     /**
      * Does the work on this thread unless the run is done, and tells whether it has done it. It waits as
-     * {@link #once(Instant)} does. If the work returns, the run is completed. If it throws, the lease is only released,
-     * so that a standby runs it again. A loss or a yield interrupts the work, and work that stops early must throw.
+     * {@link #once(Instant)} does. If the work returns, the run is completed. If it throws, the lease is left to expire,
+     * and then a standby runs it again. A loss or a yield interrupts the work, and work that stops early must throw.
      *
      * @throws LeaseLostException if the hold has ended before the completion, or a yield has interrupted the work
      */
@@ -283,6 +281,6 @@ public final class LeaseBuilder {
         String kind = dueTime == null ? "lease" : "run";
         return new Acquire(client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, standing,
                 onQueued == null ? position -> {} : onQueued, dueTime, claimFirst,
-                !Boolean.FALSE.equals(releaseOnError), client.namespace, null, guarded ? kind : null);
+                releaseOnError, client.namespace, null, guarded ? kind : null);
     }
 }

@@ -14,7 +14,8 @@ public final class LeaseLostException extends RuntimeException {
 
     /**
      * Returns "NOT_RENEWED" if the time ran out here, "YIELDED" if work was interrupted at a yield, "KEPT" after
-     * {@link ShardGroup#closeKeepingShards}, or else a reason of the cluster, such as "REVOKED" or "PREEMPTED".
+     * {@link ShardGroup#closeKeepingShards}, "ENDED_BEFORE_RELEASE" if only the response to the release has shown the
+     * loss, or else a reason of the cluster, such as "REVOKED" or "PREEMPTED".
      */
     public String reason() {
         return reason;

@@ -38,7 +38,7 @@ public final class NodeWatch implements AutoCloseable {
     static NodeWatch open(Client client, String path) throws InterruptedException {
         var nodes = new NodeWatch(client, path);
         try {
-            nodes.watch.next();
+            nodes.watch.read();
             nodes.contact.heard(Clock.now(), nodes.watch.wasStale, false);
             nodes.first = new State(nodes.table.apply(nodes.watch.lastEvents, true), true);
             nodes.watch.track(nodes.contact);

@@ -24,9 +24,25 @@ final class Notice<T> {
         }
 
         @Override
+        public T get() throws InterruptedException, ExecutionException {
+            return checked(super.get());
+        }
+
+        @Override
+        public T join() {
+            return checked(super.join());
+        }
+
+        /** Lets the source of the event see that the program has been told. */
+        private T checked(T result) {
+            check.run();
+            return result;
+        }
+
+        @Override
         public T get(long timeout, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
             try {
-                return super.get(timeout, unit);
+                return checked(super.get(timeout, unit));
             } catch (TimeoutException incomplete) {
                 if (isDone()) {
                     return getNow(null);

@@ -84,11 +84,11 @@ final class Pace {
 
     /** Returns the times of the hedges of a renewal, counted from its first attempt. */
     static List<Long> hedgeDelays(long interval, long left, boolean isDense) {
-        long first = Math.min(interval, left / 2);
+        long first = left / 2;
         long spacing = Math.max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING);
         List<Long> dense = LongStream.iterate(first, delay -> delay < left, delay -> delay + spacing)
                 .limit(MAX_HEDGES).boxed().toList();
-        return isDense && dense.size() > USUAL_HEDGES ? dense : List.of(first, interval * 3 / 2);
+        return isDense && dense.size() > USUAL_HEDGES ? dense : List.of(first, Math.max(first, interval) * 3 / 2);
     }
 
     /** Returns the times of the hedges of an attempt to release, counted from that attempt. */

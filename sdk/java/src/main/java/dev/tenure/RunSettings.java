@@ -1,6 +1,5 @@
 package dev.tenure;
 
-import java.time.Duration;
 import java.util.function.Consumer;
 
 /** The settings of {@link Election#runUntil} and {@link Elector}. Callbacks are null unless they are set. */
@@ -14,12 +13,10 @@ final class RunSettings {
     long checkTimeout;
     int checkFailures = 1;
 
-    /** Makes the defaults. The time to stop is null unless the application has set it. */
-    RunSettings(Duration duration, Duration stopBefore) {
-        long nanos = duration.toNanos();
-        var longest = Hold.Terms.of(nanos, stopBefore == null ? Duration.ofNanos(nanos / 3) : stopBefore);
-        terms = new Hold.Terms(longest.stopBefore(), Math.min(renewalInterval(nanos), longest.renewEvery()));
-        checkTimeout = Math.max(nanos / 3, Clock.SECOND);
+    /** Makes the defaults. */
+    RunSettings(Acquire request) {
+        terms = request.terms();
+        checkTimeout = Math.max(request.duration().toNanos() / 3, Clock.SECOND);
     }
 
     RunSettings(RunSettings other) {
@@ -30,9 +27,5 @@ final class RunSettings {
         checkInterval = other.checkInterval;
         checkTimeout = other.checkTimeout;
         checkFailures = other.checkFailures;
-    }
-
-    static long renewalInterval(long duration) {
-        return duration / 15 * 2;
     }
 }

@@ -46,7 +46,7 @@ final class ShardSet {
             earlier = unreleased.put(number, shard);
         }
         // The cluster grants a shard only when its last hold is over.
-        if (earlier != null && !earlier.remaining().isZero()) {
+        if (earlier != null && earlier.hold.remaining(Clock.now()) > 0) {
             earlier.hold.ended.complete("REVOKED");
         }
         synchronized (this) {
@@ -78,7 +78,7 @@ final class ShardSet {
             Lease shard = poll(begun, wait);
             if (shard == null) {
                 return null;
-            } else if (!shard.remaining().isZero() && !shard.hold.yielded.isDone()) {
+            } else if (shard.hold.remaining(Clock.now()) > 0 && !shard.hold.yielded.isDone()) {
                 shard.hold.report.isReceived = true;
                 return shard;
             }

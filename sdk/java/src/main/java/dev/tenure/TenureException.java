@@ -117,6 +117,10 @@ public final class TenureException extends RuntimeException {
         return new TenureException("OUT_OF_RANGE", "REVISION_UNKNOWN", text, Duration.ZERO);
     }
 
+    static TenureException lostContact() {
+        return new TenureException(Kind.NOT_APPLIED, "the watch has lost contact with a quorum: read again", null);
+    }
+
     static TenureException misuse(String message) {
         return new TenureException(Kind.MISUSE, message, null);
     }

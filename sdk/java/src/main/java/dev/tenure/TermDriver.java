@@ -84,7 +84,7 @@ final class TermDriver {
                 }
                 if (pending == Action.END) {
                     endTerm();
-                    return policy.then();
+                    return policy.then() == Then.RETURN && lease.revealedLoss() != null ? Then.FAIL : policy.then();
                 }
                 carryOut(pending);
                 pending = Action.NONE;
@@ -94,11 +94,14 @@ final class TermDriver {
         }
     }
 
-    /** Returns what the work threw, or null if it returned or only passed on its cancellation. */
+    /**
+     * Returns what the work threw, or else a loss that its release has revealed. Returns null if there is neither, or
+     * the work has only passed on its cancellation.
+     */
     Throwable failure() {
         boolean isCancellation = thrown instanceof InterruptedException && wasCancelled
                 || thrown instanceof LeaseLostException loss && loss.hold == lease.hold;
-        return isCancellation ? null : thrown;
+        return thrown == null || isCancellation ? lease.revealedLoss() : thrown;
     }
 
     boolean isWorker(Thread thread) {
@@ -204,6 +207,9 @@ final class TermDriver {
             running.giveUp();
         } else if (!policy.releases()) {
             boolean wasHeld = lease.hold.remaining(Clock.now()) > 0;
+            if (policy.reason() == TermPolicy.Reason.NONE && thrown instanceof Exception) {
+                lease.noteException(thrown);
+            }
             lease.expire();
             lease.hold.report.isDueWithoutRelease = !(thrown instanceof OutOfMemoryError);
             if (policy.reason() == TermPolicy.Reason.NONE && thrown != null) {
@@ -216,6 +222,6 @@ final class TermDriver {
         } else if (hasReturned) {
             lease.noteSuccess();
         }
-        lease.close();
+        lease.closeUnchecked();
     }
 }

@@ -48,11 +48,12 @@ public final class Watch implements AutoCloseable {
     private final Call call;
     private final List<Event> events = new ArrayList<>();
     private long seen;
-    /** The contact, or null until states are asked for. */
+    /** The contact, or null before the first call. */
     private Contact contact;
-    /** The read that another thread has begun for {@link #nextState}, or null. */
+    /** The read that another thread has begun, or null. */
     private FutureTask<Update> reading;
     private State told;
+    private long returnedAt;
 
     Watch(Client client, String path, long afterRevision, boolean sendInitial) {
         this.client = client;
@@ -69,36 +70,62 @@ public final class Watch implements AutoCloseable {
     /**
      * Waits for the next update. It has no events if it only tells that the watch has begun or is alive.
      *
-     * @throws TenureException of the kind NOT_APPLIED if no replica served it within the timeout. The next call then
-     *     goes on trying. The status OUT_OF_RANGE means that changes are forgotten, or that the watch has reached
+     * @throws TenureException of the kind NOT_APPLIED within 15 s after the watch loses contact with a quorum. The next
+     *     call then goes on trying. The status OUT_OF_RANGE means that changes are forgotten, or that the watch has reached
      *     another cluster: begin a new watch.
      */
     public Update next() throws InterruptedException {
-        return contact == null ? read() : nextState().update();
+        if (contact == null) {
+            // The first attempts have the whole timeout, and their error names the cause.
+            Update first = read();
+            follow(new Contact(Clock.now()));
+            contact.heard(Clock.now(), wasStale, false);
+            returnedAt = Clock.now();
+            return first;
+        }
+        if (reading == null && told.isCurrent()) {
+            // The watch could not reconnect while the program was busy.
+            contact.extend(Clock.now() - returnedAt);
+        }
+        State state = readState();
+        if (!state.isCurrent() && state.update().events().isEmpty()) {
+            throw TenureException.lostContact();
+        }
+        return state.update();
     }
 
-    /**
-     * Like {@link #next}, but outlasts any outage, and also returns a state without events when contact is lost. It
-     * reads on another thread. From the first call on, {@code next} returns the updates of these states.
-     */
+    /** Like {@link #next}, but outlasts any outage, and returns a state without events when contact is lost. */
     public State nextState() throws InterruptedException {
         if (contact == null) {
-            track(new Contact(Clock.now()));
+            follow(new Contact(Clock.now()));
         }
+        call.timeout = FOREVER;
+        return readState();
+    }
+
+    private State readState() throws InterruptedException {
         if (reading == null) {
             var task = new FutureTask<>(this::read);
             Transport.THREADS.execute(task);
             reading = task;
         }
-        told = awaitState();
+        try {
+            told = awaitState();
+        } finally {
+            returnedAt = Clock.now();
+        }
         return told;
     }
 
     /** Makes the watch keep a contact up to date, and outlast any outage. */
     void track(Contact tracked) {
+        follow(tracked);
+        call.timeout = FOREVER;
+    }
+
+    private void follow(Contact tracked) {
         contact = tracked;
         told = new State(new Update(List.of(), seen), true);
-        call.timeout = FOREVER;
         call.onFailure = () -> tracked.failed(Clock.now());
     }
 
@@ -121,7 +148,8 @@ public final class Watch implements AutoCloseable {
         }
     }
 
-    private Update read() throws InterruptedException {
+    /** Waits for the next update on this thread, and accepts one from a replica without a quorum. */
+    Update read() throws InterruptedException {
         events.clear();
         rawEvents.clear();
         while (true) {

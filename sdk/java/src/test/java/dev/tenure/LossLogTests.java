@@ -35,7 +35,7 @@ final class LossLogTests {
         }
         for (Lease lease : leases) {
             eventually(() -> logged(lease.name(), "token " + lease.token(), "REVOKED") == 1);
-            lease.release();
+            fails(LeaseLostException.class, lease::release);
             lease.close();
             equal(logged(lease.name()), 1L);
         }
@@ -49,7 +49,7 @@ final class LossLogTests {
             if (name.equals("reveal-taken")) {
                 client.lease(name).duration(LONG).acquire();
             }
-            lease.release();
+            equal(fails(LeaseLostException.class, lease::release).reason(), "ENDED_BEFORE_RELEASE");
             equal(logged(name, "lost the lease"), 1L);
         }
         Lease lease = client.lease("reveal-none").acquire();

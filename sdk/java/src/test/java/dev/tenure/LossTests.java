@@ -56,9 +56,9 @@ final class LossTests {
         equal(action.get(1, TimeUnit.MINUTES), "NOT_RENEWED");
     }
 
-    public static void aRunThatThrowsCanLeaveItsLeaseToExpire() throws Exception {
+    public static void aRunThatThrowsLeavesItsLeaseToExpire() throws Exception {
         Client client = connect(URLS);
-        var job = client.lease("expiring").duration(LONG).releaseOnError(false);
+        var job = client.lease("expiring").duration(LONG);
         job.runOnce(Instant.ofEpochSecond(1), Lease::check);
         equal(client.get("expiring").orElseThrow().state(), "FREE");
         var given = new CompletableFuture<Lease>();

@@ -74,7 +74,8 @@ final class ReplicaTests {
     }
 
     public static void withoutClaimFirstAGrantIsReturnedAtOnceAndRenewedSoon() throws Exception {
-        var request = connect(URLS).lease("act").duration(LONG).claimFirst(false);
+        var request = connect(URLS).lease("act").duration(Duration.ofSeconds(6)).stopBefore(Duration.ZERO)
+                .claimFirst(false);
         Lease lease = request.acquire();
         // A grant that comes late, as on a busy machine, is claimed first all the same.
         for (int round = 0; lease.remaining().toSeconds() > 2; round++) {

@@ -176,6 +176,7 @@ final class ReportTests {
             try (Lease lease = replica.lease().acquire()) {
                 replica.renew(each.getKey());
                 CompletableFuture.anyOf(lease.lost(), lease.yieldRequested()).get();
+                lease.remaining();
             }
             equal(replica.header(), each.getValue());
         }
@@ -186,18 +187,18 @@ final class ReportTests {
         Instant due = Instant.ofEpochSecond(1);
         replica.lease().runOnce(due, lease -> {});
         equal(replica.header(), "cause=FINISHED");
-        fails(IOException.class, () -> replica.lease().runOnce(due, lease -> {
+        fails(IOException.class, () -> replica.lease().releaseOnError(true).runOnce(due, lease -> {
             throw new IOException("secret");
         }));
         equal(replica.header(), "cause=FAILED&message=java.io.IOException");
         replica.lease().runOnce(due, lease -> lease.setResult(HoldResult.failure(1, "secret")));
         equal(replica.header(), "cause=FAILED&message=error");
-        fails(InterruptedException.class, () -> replica.lease().runOnce(due, lease -> {
+        fails(InterruptedException.class, () -> replica.lease().releaseOnError(true).runOnce(due, lease -> {
             throw new InterruptedException();
         }));
         equal(replica.header(), "cause=SHUTDOWN");
         var asking = new Replica();
-        fails(LeaseLostException.class, () -> asking.lease().runOnce(due, lease -> {
+        fails(LeaseLostException.class, () -> asking.lease().releaseOnError(true).runOnce(due, lease -> {
             asking.renew(YIELD);
             Thread.sleep(Long.MAX_VALUE);
         }));
@@ -301,10 +302,10 @@ final class ReportTests {
         var replica = new Replica();
         Lease lease = replica.lease().acquire();
         replica.noticeLoss(HOUR);
-        lease.close();
+        fails(LeaseLostException.class, lease::close);
         String[] parts = replica.header().split("&stop_time_ms=");
-        equal(parts[0], "cause=PAUSED&duration_ms=3639629");
-        // The first renewal was due 20 s after the grant.
+        equal(parts[0], "cause=PAUSED&duration_ms=3631879");
+        // The first renewal was due 8 s after the grant.
         equal(Math.abs(Long.parseLong(parts[1]) - System.currentTimeMillis() - 10_000) < 15_000, true);
     }
 
@@ -314,6 +315,7 @@ final class ReportTests {
             replica.renew(NO_LEADER);
             eventually(() -> lease.hold.failure instanceof TenureException failure && !failure.reason().isEmpty());
             replica.noticeLoss(0);
+            fails(LeaseLostException.class, lease::check);
         }
         equal(replica.header().split("&duration_ms=")[0], "cause=NO_RESPONSE&message=NO_RAFT_LEADER");
     }

@@ -29,11 +29,11 @@ final class TermPolicyTests {
     }
 
     public static void theDefaultTimingScalesWithTheDuration() {
-        var duration = Duration.ofSeconds(15);
-        equal(new RunSettings(duration, null).terms, new Hold.Terms(5 * Clock.SECOND, 2 * Clock.SECOND));
-        equal(new RunSettings(duration, Duration.ofSeconds(1)).terms, new Hold.Terms(Clock.SECOND, 2 * Clock.SECOND));
-        equal(new RunSettings(duration, null).checkTimeout, 5 * Clock.SECOND);
-        equal(new RunSettings(Duration.ofMillis(1500), null).checkTimeout, Clock.SECOND);
+        long duration = 15 * Clock.SECOND;
+        equal(Hold.Terms.of(duration, null), new Hold.Terms(5 * Clock.SECOND, 2 * Clock.SECOND));
+        // A shorter time to stop is padded for clock slewing, up to the default.
+        equal(Hold.Terms.of(duration, Duration.ofMillis(500)).stopBefore(), 2 * Clock.SECOND);
+        equal(Hold.Terms.of(duration, Duration.ofSeconds(4)).stopBefore(), 5 * Clock.SECOND);
     }
 
     public static void theUptimeIsParsed() {

@@ -27,7 +27,7 @@ final class VectorTests {
         for (Json each : cases("deadlines.json", "terms")) {
             var terms = Hold.Terms.of(nanos(each, "duration_ms"), null);
             equal(Hold.safeDuration(nanos(each, "duration_ms")), nanos(each, "safe_us"));
-            equal(terms.stopBefore(), nanos(each, "stop_before_us"));
+            equal(terms.stopBefore() / 1000, each.number("stop_before_us"));
             equal(terms.renewEvery() / 1000, each.number("renew_every_us"));
         }
         for (Json each : cases("deadlines.json", "holds")) {
