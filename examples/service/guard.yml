@@ -10,6 +10,8 @@ services:
     entrypoint: [tenure, guard]
     user: "10001:10001"
     group_add: ["7400"]
+    # The guard must see the children of the application, unless that is PID 1 of its container.
+    pid: host
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -11,10 +11,12 @@ spec:
     metadata:
       labels: {app: app}
     spec:
-      # On nodes before Linux 6.5, also set shareProcessNamespace: true.
+      # The guard must see the children of the application, unless that is PID 1 of its container.
+      shareProcessNamespace: true
       securityContext:
-        # Both containers need the same user.
+        # Both containers need the same user and group.
         runAsUser: 7400
+        runAsGroup: 7400
         runAsNonRoot: true
         seccompProfile: {type: RuntimeDefault}
       initContainers:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple
 
 from election_matrix.clients import SDKS
@@ -44,6 +45,11 @@ CASES = {
     "other-user": Case(strangers.other_user, PYTHON, "secure"),
     "other-cluster": Case(strangers.other_cluster, PYTHON),
     "exec-as-child": Case(kinds.exec_as_child, CLI),
+    "hidden-children": Case(living.hidden_children, PYTHON, obstacle=_needs_namespaces),
+    "daemon": Case(living.surviving_daemon, PYTHON),
+    "early-daemon": Case(partial(living.surviving_daemon, is_guard_late=True), PYTHON),
+    "mass-death": Case(kinds.mass_death, PYTHON),
+    "pre-fork": Case(kinds.pre_fork, PYTHON),
     "crash-loop": Case(kinds.crash_loop, PYTHON),
     "run": Case(kinds.run, PYTHON),
     "restarted": Case(outages.restarted, APPS),

@@ -15,6 +15,7 @@ import os
 import select
 import signal
 import socket
+import subprocess
 import sys
 import threading
 import time
@@ -29,6 +30,7 @@ STEP = 0.02
 # A process that the runner fails to kill stops after this many seconds.
 LIFETIME = 600
 NOBODY = 65534
+DAEMON_SECONDS = 8
 
 
 def log(text: str) -> None:
@@ -103,6 +105,29 @@ def fork(client: tenure.Client) -> None:
         work(token)
 
 
+def start_daemon(client: tenure.Client) -> None:
+    """Leaves the work to a process that has neither its parent, its session, its environment nor its files."""
+    token = work_until_signal(client)
+    step = f'echo "working ${{EPOCHREALTIME/[.,]/}} {token}"; sleep 0.02'
+    script = f"while ((SECONDS < {DAEMON_SECONDS})); do {step}; done"
+    subprocess.run(["setsid", "--fork", "env", "-i", "/bin/bash", "-c", script], check=True)
+    log("done")
+    time.sleep(LIFETIME)
+
+
+def pre_fork(client: tenure.Client) -> None:
+    """A server that is guarded itself, and has one worker with the lock and one without. SIGUSR1 kills the first."""
+    acquire(client, f"{NAME}-server")
+    if not os.fork():
+        time.sleep(LIFETIME)
+    elif worker := os.fork():
+        signal.signal(signal.SIGUSR1, lambda *_: os.kill(worker, signal.SIGKILL))
+        log("forked")
+        time.sleep(LIFETIME)
+    else:
+        work(acquire(client))
+
+
 def relay(_: tenure.Client) -> None:
     """Forwards one connection from `RELAY_SOCKET` to the guard."""
     with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as guard:
@@ -170,6 +195,8 @@ ROLES: dict[str, Callable[[tenure.Client], None]] = {
     "after-exec": after_exec,
     "main-thread": exit_main_thread,
     "fork": fork,
+    "daemon": start_daemon,
+    "pre-fork": pre_fork,
     "relay": relay,
     "other-uid": change_uid,
     "before-reclaim": before_reclaim,

@@ -50,7 +50,19 @@ class Series:
 
     def play(self, trial: Trial, number: int) -> None:
         stage, rng = self._stages[number % len(STAGES)], random.Random(f"{self._seed}/{number}")
+        unproved, revoked = self._unproved_deaths(), set[int]()
         survivor = self._kill_first(trial, stage, rng)
+
+        def survivor_works() -> bool:
+            # The guard leaves such a lease to expire, which would take ten minutes.
+            if self._unproved_deaths() > unproved and (lease := trial.lease()).get("holder") == VICTIM:
+                revoked.add(int(lease["token"]))
+                fields = {"token": lease["token"], "holderIsDead": True}
+                trial.replica.post(f"namespaces/default/leases/{trial.name}/revoke", fields)
+            return bool(survivor.terms())
+
+        if stage == "starting leader":
+            until(survivor_works, "the second candidate works", PATIENCE, pause=0.02)
         token = first_token(survivor)
         self._killed.append(stage)
         if 2 * number + 1 < self._kills:
@@ -64,10 +76,15 @@ class Series:
         trial.wait_for_queue()
         # A grant that its waiter has not claimed yet may also expire by itself.
         for term in next(app for app in trial.apps if app.holder == VICTIM).terms():
-            trial.expect_cause(term.token, "DIED")
+            if term.token not in revoked:
+                trial.expect_cause(term.token, "DIED")
         if stage == "starting leader":
             self._granted_at_start.append(any(hold["holder"] == VICTIM for hold in trial.holds()))
         trial.expect_no_overlap()
+
+    def _unproved_deaths(self) -> int:
+        """Counts the processes that were killed after they had connected, but before the guard had seen them."""
+        return self._guards[VICTIM].messages().count("died before the guard could find its children")
 
     def _kill_first(self, trial: Trial, stage: str, rng: random.Random) -> App:
         """Returns the second candidate."""
@@ -131,6 +148,7 @@ class Series:
         counts = Counter(self._killed)
         text = f"{self._client}: {len(self._killed)} kills: " + ", ".join(f"{counts[it]} {it}" for it in STAGES)
         text += f"; {sum(self._granted_at_start)} starting leaders had been granted the lease"
+        text += f"; {self._unproved_deaths()} died before the guard had seen them"
         if times := sorted(self._takeovers):
             median, p99 = statistics.median(times), times[math.ceil(0.99 * len(times)) - 1]
             text += f"; {len(times)} takeovers under load: median {median:.0f} ms, p99 {p99:.0f} ms"

@@ -17,6 +17,7 @@ from waiting import until
 from .trial import LONG, SHORT, Trial, first_token, wait_for_message
 
 SHARDS = 4
+STANDBYS = 7
 # More than one `Abandon` call accepts.
 MANY = 600
 # The least seconds between each death on one lease and its handover.
@@ -130,6 +131,36 @@ def crash_loop(trial: Trial) -> None:
         waited = time.monotonic() - killed_at
         expect(waited >= pause, f"death {number + 1} was handled after {waited:.2f} s, instead of {pause} s")
     trial.expect_no_overlap()
+
+
+def pre_fork(trial: Trial) -> None:
+    """The worker's parent and sibling live on, and delay nothing."""
+    trial.start_guard()
+    server = trial.start_python("server", "pre-fork")
+    wait_for_message(server, "forked")
+    token, heir = first_token(server), trial.add_heir()
+    server.send(signal.SIGUSR1)
+    trial.expect_cause(token, "DIED")
+    heir.expect_granted()
+    trial.expect_no_overlap()
+
+
+def mass_death(trial: Trial) -> None:
+    """As a crash loop, the deaths of the standbys would delay the handover by 15 s."""
+    guard = trial.start_guard()
+    leader = trial.start_python("leader", "lock")
+    token = first_token(leader)
+    standbys = [trial.start_python(f"standby-{number}", "lock") for number in range(STANDBYS)]
+    until(lambda: len(trial.queue()) == STANDBYS, "the standbys wait", PATIENCE)
+    heir = trial.add_heir()
+    for standby in standbys:
+        standby.kill()
+    guard.wait_for_message("a process died")
+    killed_at = time.monotonic()
+    leader.kill()
+    heir.expect_granted()
+    expect((waited := time.monotonic() - killed_at) < 10, f"the handover has taken {waited:.1f} s")
+    trial.expect_cause(token, "DIED")
 
 
 def exec_as_init(trial: Trial) -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import signal
+import time
 from collections.abc import Callable
 
 from behaviour.checks import expect
 from election_matrix.apps import PATIENCE, App
 from waiting import until
 
+from .kinds import AS_INIT
 from .trial import SHORT, Trial, first_token, wait_for_message
 
 
@@ -61,6 +63,34 @@ def surviving_fork(trial: Trial) -> None:
         until(app.has_exited, "the parent exits", PATIENCE)
 
     _survive(trial, "fork", kill_parent)
+
+
+def surviving_daemon(trial: Trial, *, is_guard_late: bool = False) -> None:
+    guard = trial.start_guard()
+    if is_guard_late:
+        guard.freeze()
+    holder = trial.start_python("holder", "daemon")
+    token, heir = first_token(holder), trial.add_heir()
+    holder.send(signal.SIGUSR1)
+    wait_for_message(holder, "done\n")
+    guard.resume()
+    trial.expect_survival(holder, token)
+    holder.send(signal.SIGKILL)
+    guard.wait_for_message("has left process")
+    trial.expect_cause(token, "DIED")
+    heir.expect_granted()
+    time.sleep(0.5)
+    trial.expect_no_overlap()
+
+
+def hidden_children(trial: Trial) -> None:
+    """The guard has its own PID namespace, so it cannot tell what the process leaves."""
+    trial.guard.start(trial.site.env, wrapper=AS_INIT)
+    holder = trial.start_python("holder", "lock", SHORT)
+    token = first_token(holder)
+    wait_for_message(holder, "in a PID namespace that contains it")
+    holder.kill()
+    trial.expect_cause(token, "EXPIRED")
 
 
 def killed_relay(trial: Trial) -> None:

@@ -64,7 +64,7 @@ restart_guard() {
 }
 guard_says() { "${compose[@]}" logs example-guard | grep "$1"; }
 
-restart_guard "init: false"
+restart_guard "pid: !reset null"
 within 60 "the guard does not say that it has no proof" guard_says "cannot see the process"
 find_roles 0
 docker kill "$leader" >/dev/null

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tenure_client::{
     Client, Error,
-    v1::{AbandonItem, AbandonRequest, release_response::Outcome},
+    v1::{AbandonItem, AbandonRequest, AbandonResponse, release_response::Outcome},
 };
 use tokio::{
     sync::Semaphore,
@@ -12,7 +12,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{log::Log, policy::Request};
+use super::{
+    log::Log,
+    policy::{Due, Request},
+};
 use crate::base::fail::{RETRY_DELAY, may_pass};
 
 /// The most items that the cluster accepts in one call.
@@ -27,6 +30,7 @@ const MAX_NAMED: usize = 3;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fate {
     Ended,
+    LeftQueue,
     EndedEarlier,
     Unknown,
     /// It expires as usual, for this reason.
@@ -62,19 +66,22 @@ impl Cluster {
         }
     }
 
-    /// Ends requests, and logs the results.
-    pub(super) async fn end(&self, requests: Vec<Request>) {
+    /// Ends requests, and logs the results. Returns those that held their leases.
+    pub(super) async fn end(&self, due: Vec<Due>) -> Vec<Due> {
         let mut batches = JoinSet::new();
-        for batch in requests.chunks(MAX_BATCH) {
-            let cluster = self.clone();
-            let batch = batch.to_vec();
+        for batch in due.chunks(MAX_BATCH) {
+            let (cluster, batch) = (self.clone(), batch.to_vec());
             batches.spawn(async move {
+                let requests = Vec::from_iter(batch.iter().map(|due| due.request.clone()));
                 let late = || vec![Fate::Left("the cluster did not respond for a minute".into()); batch.len()];
-                let fates = timeout(RETRY_TIME, cluster.end_batch(&batch)).await.unwrap_or_else(|_| late());
-                describe(&batch, fates).into_iter().for_each(|text| cluster.log.write(text));
+                let fates = timeout(RETRY_TIME, cluster.end_batch(&requests)).await.unwrap_or_else(|_| late());
+                describe(&requests, &fates).into_iter().for_each(|text| cluster.log.write(text));
+                Vec::from_iter(
+                    batch.into_iter().zip(fates).filter(|(_, fate)| *fate == Fate::Ended).map(|(due, _)| due),
+                )
             });
         }
-        batches.join_all().await;
+        batches.join_all().await.concat()
     }
 
     async fn end_batch(&self, batch: &[Request]) -> Vec<Fate> {
@@ -99,20 +106,27 @@ impl Cluster {
 
     /// Repeats the call until the cluster decides it. The caller limits the time.
     async fn abandon(&self, requests: &[Request]) -> Result<Vec<Fate>, Error> {
-        let item = |Request { id, namespace, name, holder }| AbandonItem { namespace, name, holder, request_id: id };
+        let item =
+            |Request { id, namespace, name, holder, .. }| AbandonItem { namespace, name, holder, request_id: id };
         let request = AbandonRequest { items: requests.iter().cloned().map(item).collect() };
         let _turn = self.calls.acquire().await;
         loop {
             match self.client.raw().abandon(request.clone()).await {
                 Err(error) if may_pass(&error) => sleep(RETRY_DELAY).await,
-                decided => return Ok(decided?.outcomes().map(fate).collect()),
+                decided => return Ok(fates(&decided?)),
             }
         }
     }
 }
 
-fn fate(outcome: Outcome) -> Fate {
+fn fates(response: &AbandonResponse) -> Vec<Fate> {
+    let never_granted = response.never_granted.iter().copied().chain(std::iter::repeat(false));
+    response.outcomes().zip(never_granted).map(fate).collect()
+}
+
+fn fate((outcome, never_granted): (Outcome, bool)) -> Fate {
     match outcome {
+        Outcome::Released if never_granted => Fate::LeftQueue,
         Outcome::Released => Fate::Ended,
         Outcome::AlreadyReleased => Fate::EndedEarlier,
         Outcome::NotHolder => Fate::Left("the process had reclaimed it, and the earlier holder may be alive".into()),
@@ -121,19 +135,19 @@ fn fate(outcome: Outcome) -> Fate {
 }
 
 /// Returns one message for each distinct result.
-fn describe(requests: &[Request], fates: Vec<Fate>) -> Vec<String> {
-    let mut groups = BTreeMap::<Fate, Vec<&Request>>::new();
+fn describe(requests: &[Request], fates: &[Fate]) -> Vec<String> {
+    let mut groups = BTreeMap::<&Fate, Vec<&Request>>::new();
     for (request, fate) in requests.iter().zip(fates) {
         groups.entry(fate).or_default().push(request);
     }
-    let message = |(fate, requests): (Fate, Vec<&Request>)| {
+    let message = |(fate, requests): (&Fate, Vec<&Request>)| {
         let name = |it: &&Request| format!("{}/{} of {}", it.namespace, it.name, it.holder);
         let mut names = Vec::from_iter(requests.iter().take(MAX_NAMED).map(name)).join(", ");
         if requests.len() > MAX_NAMED {
             names = format!("{names} and {} more", requests.len() - MAX_NAMED);
         }
         match fate {
-            Fate::Ended => format!("a process died: ended {names}"),
+            Fate::Ended | Fate::LeftQueue => format!("a process died: ended {names}"),
             Fate::EndedEarlier => format!("a process died: {names} had already ended"),
             Fate::Unknown => format!(
                 "a process died, but the cluster does not know its request for {names}: unless it died before \

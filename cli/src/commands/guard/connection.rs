@@ -12,8 +12,8 @@ use tokio::{
 
 use super::{
     Guard,
-    policy::{ConnectionId, Full},
-    proof::Exit,
+    policy::{ConnectionId, Full, Life, Request},
+    proof::{Descendants, Exit},
     protocol::{self, Message},
     socket::Socket,
 };
@@ -69,17 +69,20 @@ fn connection_limit() -> usize {
 async fn serve(stream: UnixStream, id: ConnectionId, guard: Arc<Guard>) {
     // The pidfd is opened first, because the pid may be reused later.
     let exit = check_user(&stream).and_then(|()| Exit::of_peer(&stream));
+    let proof = exit.map(|exit| (Descendants::of_peer(&stream, &exit), exit));
     let mut reader = BufReader::new(stream);
     let mut line = Vec::new();
     if !matches!(timeout(HELLO_TIMEOUT, protocol::read_line(&mut reader, &mut line)).await, Ok(Ok(true))) {
         return;
     }
-    let (process, exit) = match protocol::accept_hello(&line, &guard.identity).and_then(|it| Ok((it, exit?))) {
-        Ok(accepted) => accepted,
-        Err(reason) => return reject(reader, &guard, &reason).await,
-    };
-    guard.policy().connect(&process, id);
-    let connection = Connection { id, process, guard };
+    let (hello, (descendants, exit)) =
+        match protocol::accept_hello(&line, &guard.identity).and_then(|it| Ok((it, proof?))) {
+            Ok(accepted) => accepted,
+            Err(reason) => return reject(reader, &guard, &reason).await,
+        };
+    let descendants = if hello.pid == 1 { Ok(Descendants::OF_INIT) } else { descendants };
+    guard.policy().connect(&hello.process, id, guard.now());
+    let connection = Connection { id, process: hello.process, descendants, guard };
     if let Err(error) = connection.follow(reader, &exit).await {
         connection.guard.policy().lose_proof(&connection.process);
         connection.guard.log.write(format!("can no longer watch a process: {error}"));
@@ -110,12 +113,14 @@ async fn send_status(reader: &mut Reader, rejection: Option<&str>) {
 struct Connection {
     id: ConnectionId,
     process: String,
+    /// Without them, only heartbeats are guarded.
+    descendants: Result<Descendants, String>,
     guard: Arc<Guard>,
 }
 
 impl Connection {
     async fn follow(&self, reader: Reader, exit: &Exit) -> io::Result<()> {
-        let Self { id, process, guard } = self;
+        let Self { id, process, guard, .. } = self;
         tokio::select! {
             read = self.read_to_end(reader) => read?,
             () = self.report_surviving_child(exit) => {}
@@ -123,12 +128,29 @@ impl Connection {
         guard.policy().closed(process, *id, guard.now());
         guard.deaths.notify_one();
         while guard.policy().awaits_exit(process, *id, guard.now()) {
-            if let Ok(exited) = timeout(REPLACEMENT_CHECK, exit.wait()).await {
-                exited?;
-                guard.policy().exited(process, *id, guard.now());
-                guard.deaths.notify_one();
-            }
+            timeout(REPLACEMENT_CHECK, self.report_end(exit)).await.unwrap_or(Ok(()))?;
         }
+        Ok(())
+    }
+
+    /// Tells the policy when the process has exited, and when its descendants have.
+    async fn report_end(&self, exit: &Exit) -> io::Result<()> {
+        let Self { id, process, descendants, guard } = self;
+        exit.wait().await?;
+        guard.policy().advance(process, *id, Life::Exited, guard.now());
+        guard.deaths.notify_one();
+        if let Ok(descendants) = descendants
+            && guard.policy().awaits_exit(process, *id, guard.now())
+        {
+            let explain = |pid| {
+                guard.log.write(format!(
+                    "a process has exited, but has left process {pid}: its leases expire as usual unless that exits too"
+                ));
+            };
+            descendants.wait(explain).await?;
+        }
+        guard.policy().advance(process, *id, Life::Gone, guard.now());
+        guard.deaths.notify_one();
         Ok(())
     }
 
@@ -144,29 +166,40 @@ impl Connection {
     }
 
     async fn read_to_end(&self, mut reader: Reader) -> io::Result<()> {
-        send_status(&mut reader, None).await;
+        let mut is_guarded = None;
+        if self.descendants.is_ok() {
+            self.tell(&mut reader, &mut is_guarded, Ok(())).await;
+        }
         let mut line = Vec::new();
-        let mut is_full = false;
         while protocol::read_line(&mut reader, &mut line).await? {
-            let added = match protocol::parse(&line) {
-                Some(Message::Add(request)) => self.guard.policy().add(&self.process, self.id, request),
-                Some(Message::Drop(request_id)) => {
-                    self.guard.policy().remove(&self.process, &request_id);
-                    continue;
-                }
-                None => continue,
-            };
-            if let Err(full) = added
-                && !std::mem::replace(&mut is_full, true)
-            {
-                let reason = match full {
-                    Full::Process(limit) => format!("the process has more than {limit} open requests"),
-                    Full::Guard(limit) => format!("the guard has reached its limit of {limit} open requests"),
-                };
-                self.guard.log.write(format!("a process is only partly guarded: {reason}"));
-                send_status(&mut reader, Some(&reason)).await;
+            match protocol::parse(&line) {
+                Some(Message::Add(request)) => self.tell(&mut reader, &mut is_guarded, self.add(request)).await,
+                Some(Message::Drop(request_id)) => self.guard.policy().remove(&self.process, &request_id),
+                None => {}
             }
         }
         Ok(())
+    }
+
+    /// Registers a request, or returns why it is not guarded.
+    fn add(&self, request: Request) -> Result<(), String> {
+        if request.protects_work {
+            self.descendants.as_ref().map_err(String::clone)?;
+        }
+        self.guard.policy().add(&self.process, self.id, request).map_err(|full| match full {
+            Full::Process(limit) => format!("the process has more than {limit} open requests"),
+            Full::Guard(limit) => format!("the guard has reached its limit of {limit} open requests"),
+        })
+    }
+
+    /// Sends the first status, and the first one that is a rejection.
+    async fn tell(&self, reader: &mut Reader, is_guarded: &mut Option<bool>, status: Result<(), String>) {
+        if is_guarded.is_none_or(|was_guarded| was_guarded && status.is_err()) {
+            *is_guarded = Some(status.is_ok());
+            if let Err(reason) = &status {
+                self.guard.log.write(format!("a process is not guarded: {reason}"));
+            }
+            send_status(reader, status.err().as_deref()).await;
+        }
     }
 }

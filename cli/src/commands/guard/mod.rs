@@ -6,6 +6,8 @@
 
 mod cluster;
 mod connection;
+#[cfg(target_os = "linux")]
+mod descendants;
 mod log;
 mod policy;
 #[cfg_attr(not(target_os = "linux"), path = "without_linux.rs")]
@@ -114,8 +116,8 @@ async fn end_due_requests(guard: &Arc<Guard>, cluster: &Cluster, calls: &mut Joi
             let cluster = cluster.clone();
             calls.spawn(async move {
                 let count = due.len();
-                cluster.end(due).await;
-                guard.policy().finish(count);
+                let held = cluster.end(due).await;
+                guard.policy().finish(count, held);
             });
         }
         let next = guard.policy().next_due();

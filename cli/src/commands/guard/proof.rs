@@ -1,6 +1,6 @@
-//! Asks Linux for proof that the peer of a connection has exited.
+//! Asks Linux for proof that the peer of a connection has exited, and that nothing which it has started is left.
 
-use std::{io, os::fd::OwnedFd};
+use std::{io, os::fd::OwnedFd, time::Duration};
 
 use nix::sys::socket::{getsockopt, sockopt::PeerPidfd};
 use rustix::{
@@ -10,9 +10,15 @@ use rustix::{
 use tokio::{
     io::{Interest, unix::AsyncFd},
     net::UnixStream,
+    time::sleep,
 };
 
+use super::descendants::Mark;
+use crate::process::tree::has_ended;
+
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+/// The time between two looks at a process that a dead one has left.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns the id that tells this running kernel from all others.
 pub(super) fn boot_id() -> Result<String, String> {
@@ -50,6 +56,47 @@ impl Exit {
     }
 }
 
+/// The processes that the peer of a connection has started.
+pub(super) struct Descendants(Option<Mark>);
+
+impl Descendants {
+    /// Those of PID 1. The kernel ends all other processes of its namespace before it reports the exit.
+    pub(super) const OF_INIT: Self = Self(None);
+
+    /// Begins to follow them. Returns the reason if that is impossible.
+    pub(super) fn of_peer(stream: &UnixStream, exit: &Exit) -> Result<Self, String> {
+        let pid = peer_pid(stream).ok_or(
+            "the guard cannot see the children of the process: run the process as PID 1 of its container, or the \
+             guard in a PID namespace that contains it (shareProcessNamespace, or pid: host)",
+        )?;
+        let mark = Mark::put_on(pid)?;
+        // The children of a dead process have another parent, so they may have been missed.
+        if exit.0.as_ref().is_none_or(|pidfd| is_readable(pidfd.get_ref()).unwrap_or(true)) {
+            return Err("the process died before the guard could find its children".into());
+        }
+        Ok(Self(Some(mark)))
+    }
+
+    /// Waits until none is left, after the peer's exit. It calls `waits_for` with each one that it waits for.
+    pub(super) async fn wait(&self, waits_for: impl Fn(i32)) -> io::Result<()> {
+        let Some(mark) = self.0 else { return Ok(()) };
+        while let Some(pid) = mark.find()? {
+            waits_for(pid.as_raw_nonzero().get());
+            while !has_ended(pid) {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the pid of a peer in the guard's PID namespace, if it has one.
+fn peer_pid(stream: &UnixStream) -> Option<Pid> {
+    let pid = stream.peer_cred().ok()?.pid().and_then(Pid::from_raw);
+    // Some sandboxes report the caller's own pid for every peer.
+    pid.filter(|pid| *pid != rustix::process::getpid())
+}
+
 fn is_readable(pidfd: &OwnedFd) -> io::Result<bool> {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
@@ -60,9 +107,7 @@ fn is_readable(pidfd: &OwnedFd) -> io::Result<bool> {
 
 /// Opens a pidfd on kernels before 6.5. If the pid has been reused, the peer is dead, and the wait is merely longer.
 fn pidfd_by_number(stream: &UnixStream) -> Result<Option<OwnedFd>, String> {
-    let pid = stream.peer_cred().ok().and_then(|peer| peer.pid()).and_then(Pid::from_raw);
-    // Some sandboxes report the caller's own pid for every peer.
-    let Some(pid) = pid.filter(|pid| *pid != rustix::process::getpid()) else {
+    let Some(pid) = peer_pid(stream) else {
         return Err("the guard cannot see the process: use Linux 6.5 or later, or run the guard in a PID namespace \
                     that contains it (shareProcessNamespace, or pid: host)"
             .into());

@@ -20,10 +20,13 @@ pub(super) struct Identity {
 }
 
 #[derive(Deserialize)]
-struct Hello {
+pub(super) struct Hello {
     v: u64,
     #[serde(default)]
-    process: String,
+    pub(super) process: String,
+    /// The pid in the process's own namespace.
+    #[serde(default)]
+    pub(super) pid: u32,
     #[serde(default)]
     boot: String,
     #[serde(default)]
@@ -44,10 +47,11 @@ struct Fields {
     namespace: String,
     name: String,
     holder: String,
+    kind: String,
 }
 
-/// Returns the process id from the first line of a connection, or the reason to reject the connection.
-pub(super) fn accept_hello(line: &[u8], own: &Identity) -> Result<String, String> {
+/// Parses the first line of a connection, or returns the reason to reject the connection.
+pub(super) fn accept_hello(line: &[u8], own: &Identity) -> Result<Hello, String> {
     if line.is_empty() {
         return Err(format!("the first line is longer than {MAX_LINE_BYTES} bytes"));
     }
@@ -65,16 +69,16 @@ pub(super) fn accept_hello(line: &[u8], own: &Identity) -> Result<String, String
     if hello.socket != own.socket {
         return Err("the process uses another socket file: share the guard's directory, without a relay".into());
     }
-    Ok(hello.process)
+    Ok(hello)
 }
 
 /// Parses a later line. It ignores a request that is too large for the cluster to accept.
 pub(super) fn parse(line: &[u8]) -> Option<Message> {
-    let Fields { add, drop, namespace, name, holder } = serde_json::from_slice(line).ok()?;
+    let Fields { add, drop, namespace, name, holder, kind } = serde_json::from_slice(line).ok()?;
     let Some(id) = add else { return drop.map(Message::Drop) };
     let sizes = [(&id, 128), (&namespace, 63), (&name, 253), (&holder, 256)];
     let is_valid = sizes.iter().all(|(text, max)| (1..=*max).contains(&text.len()));
-    is_valid.then_some(Message::Add(Request { id, namespace, name, holder }))
+    is_valid.then_some(Message::Add(Request { id, namespace, name, holder, protects_work: kind != "heartbeat" }))
 }
 
 /// Returns the line that tells a process whether it is guarded.
@@ -119,7 +123,7 @@ mod tests {
     #[test]
     fn hello_must_come_from_this_kernel_and_this_socket() {
         let own = Identity { boot: "b".into(), socket: "1:2".into() };
-        let hello = |line: &str| accept_hello(line.as_bytes(), &own);
+        let hello = |line: &str| accept_hello(line.as_bytes(), &own).map(|hello| hello.process);
         assert_eq!(hello(r#"{"v":1,"process":"p","boot":"b","socket":"1:2","new":[]}"#), Ok("p".into()));
         for (line, reason) in [
             (r#"{"v":1,"process":"p","boot":"c","socket":"1:2"}"#, "another kernel"),

@@ -21,3 +21,17 @@ impl Exit {
         std::future::pending().await
     }
 }
+
+pub(super) struct Descendants;
+
+impl Descendants {
+    pub(super) const OF_INIT: Self = Self;
+
+    pub(super) fn of_peer(_: &UnixStream, _: &Exit) -> Result<Self, String> {
+        Err(NEEDS_LINUX.into())
+    }
+
+    pub(super) async fn wait(&self, _: impl Fn(i32)) -> io::Result<()> {
+        std::future::pending().await
+    }
+}

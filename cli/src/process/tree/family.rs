@@ -15,7 +15,7 @@ use rustix::process::{
     Pid, Signal, WaitOptions, getpgid, getpid, kill_process_group, set_child_subreaper, test_kill_process_group, wait,
 };
 
-use super::{Process, child_of, children, dismiss, is_our_proc, send, variables, visible};
+use super::{Process, child_of, dismiss, is_our_proc, offspring, send, variables};
 
 /// The commands of this process.
 #[derive(Debug)]
@@ -50,14 +50,6 @@ enum Owner {
     /// One look has found no mark. A process has no environment while it begins a program, so it gets no signal yet.
     Unsure,
     Unknown,
-}
-
-/// Returns the children of a process, also on kernels that do not list them.
-fn offspring(parent: Pid) -> Vec<Pid> {
-    if is_our_proc() && std::path::Path::new("/proc/thread-self/children").exists() {
-        return children(parent);
-    }
-    visible().into_iter().filter(|process| process.parent == Some(parent)).map(|process| process.pid).collect()
 }
 
 impl Family {

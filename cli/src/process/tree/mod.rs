@@ -253,10 +253,41 @@ pub(crate) fn only_zombies_in(group: Pid) -> bool {
     !members.is_empty() && members.iter().all(|process| process.zombie) && test_kill_process_group(group).is_ok()
 }
 
+/// Tells whether a process is gone, or only waits to be reaped.
+pub(crate) fn has_ended(pid: Pid) -> bool {
+    of(pid).is_none_or(|process| process.zombie)
+}
+
+/// Returns the numbers of the processes that /proc shows.
+pub(crate) fn pids() -> io::Result<Vec<Pid>> {
+    let entries = fs::read_dir("/proc")?.collect::<io::Result<Vec<_>>>()?;
+    Ok(entries.iter().filter_map(|entry| number(Path::new(&entry.file_name()))).collect())
+}
+
 /// Returns the processes that /proc shows.
 fn visible() -> Vec<Process> {
-    let all = fs::read_dir("/proc").ok().filter(|_| is_our_proc()).into_iter().flatten();
-    all.flatten().filter_map(|entry| of(number(Path::new(&entry.file_name()))?)).collect()
+    pids().ok().filter(|_| is_our_proc()).into_iter().flatten().filter_map(of).collect()
+}
+
+/// Returns the children of a process, also on kernels that do not list them.
+pub(crate) fn offspring(parent: Pid) -> Vec<Pid> {
+    if is_our_proc() && Path::new("/proc/thread-self/children").exists() {
+        return children(parent);
+    }
+    visible().into_iter().filter(|process| process.parent == Some(parent)).map(|process| process.pid).collect()
+}
+
+/// Returns the processes in the cgroup of `root` that have started after it, and seem to have lost their parent. Such a
+/// process belongs to PID 1, or to a service manager or container runtime in another cgroup.
+#[cfg(target_os = "linux")]
+pub(crate) fn later_orphans(root: Pid) -> Vec<Pid> {
+    let cgroup = |pid: Pid| fs::read(format!("/proc/{}/cgroup", pid.as_raw_nonzero())).ok();
+    let (Some(root), own) = (of(root), cgroup(root)) else { return Vec::new() };
+    let adopts = |parent: Pid| (parent.is_init() && root.parent != Some(parent)) || cgroup(parent) != own;
+    // The start time is coarse, and within one tick the pids grow.
+    let order = |process: &Process| (process.started, process.pid.as_raw_nonzero());
+    let later = visible().into_iter().filter(|process| order(process) > order(&root));
+    later.filter(|it| it.parent.is_some_and(adopts) && cgroup(it.pid) == own).map(|it| it.pid).collect()
 }
 
 /// Returns the processes that /proc shows, and the hidden children of this process and of its descendants.

@@ -20,9 +20,9 @@ def deploy(release: Release, shares_processes: bool) -> None:
     recipe = (PROJECT / "packaging/kubernetes/guard-sidecar.yaml").read_text()
     recipe = re.sub(r"registry\.example\.com/tenure:\S+", f"{REPOSITORY}:next", recipe)
     recipe = recipe.replace("tenure.tenure.svc", release.service)
-    if shares_processes:
-        recipe, count = re.subn(r"# On nodes before Linux 6\.5, also set (.*)\.", r"\1", recipe)
-        assert count == 1, "the recipe does not say what older kernels need"
+    if not shares_processes:
+        recipe, count = re.subn("shareProcessNamespace: true", "shareProcessNamespace: false", recipe)
+        assert count == 1, "the recipe does not let the guard see the application's children"
     release.kubectl("apply", "--validate=false", "-f", "-", stdin=recipe)
     release.kubectl("rollout", "status", "deployment/app", "--timeout=180s", timeout=200)
 

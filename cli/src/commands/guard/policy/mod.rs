@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: a request becomes due only after the process that registered it has exited, and every connection
 //! under that process's id has closed. Neither proves enough alone: a living process can close its socket, and a forked
-//! child can outlive its parent.
+//! child can outlive its parent. A request that protects work also waits until no descendant of the process is left.
 
 mod pacing;
 #[cfg(test)]
@@ -13,9 +13,10 @@ use std::{
     time::Duration,
 };
 
-use self::pacing::Pacing;
+use self::pacing::{Crash, Pacing};
 
-/// How long a process may live on after it has closed its connections. An SDK that still has requests reconnects sooner.
+/// How long a process or its descendants may live on after it has closed its connections. An SDK that still has requests
+/// reconnects sooner.
 const MAX_WAIT_FOR_EXIT: Duration = Duration::from_secs(30);
 
 /// Numbers the connections in the order in which they were accepted.
@@ -28,6 +29,25 @@ pub(super) struct Request {
     pub(super) namespace: String,
     pub(super) name: String,
     pub(super) holder: String,
+    /// False for a heartbeat.
+    pub(super) protects_work: bool,
+}
+
+/// A request that is to be ended.
+#[derive(Clone, Debug)]
+pub(super) struct Due {
+    pub(super) request: Request,
+    /// The crash to remember if the request turns out to have held its lease.
+    crash: Crash,
+}
+
+/// What the kernel has proved about a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Life {
+    Running,
+    Exited,
+    /// It has exited, and so has every process that it has started.
+    Gone,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +72,8 @@ struct Process {
     open: BTreeSet<ConnectionId>,
     /// The time at which a connection was last closed.
     closed_at: Duration,
-    has_exited: bool,
+    first_seen: Duration,
+    life: Life,
     requests: BTreeMap<String, Request>,
 }
 
@@ -62,7 +83,7 @@ pub(super) struct Policy {
     limits: Limits,
     processes: HashMap<String, Process>,
     /// The requests of dead processes, by the time at which they are due.
-    scheduled: BTreeMap<Duration, Vec<Request>>,
+    scheduled: BTreeMap<Duration, Vec<Due>>,
     pacing: Pacing,
     /// The number of requests that are registered, scheduled or being ended.
     count: usize,
@@ -75,19 +96,20 @@ impl Policy {
     }
 
     /// Adds a connection whose peer's exit can be observed. It replaces the requests of the process's earlier ones.
-    pub(super) fn connect(&mut self, process: &str, connection: ConnectionId) {
+    pub(super) fn connect(&mut self, process: &str, connection: ConnectionId, now: Duration) {
         let new = || Process {
             newest: connection,
             open: BTreeSet::new(),
             closed_at: Duration::ZERO,
-            has_exited: false,
+            first_seen: now,
+            life: Life::Running,
             requests: BTreeMap::new(),
         };
         let process = self.processes.entry(process.to_owned()).or_insert_with(new);
         process.open.insert(connection);
         if connection > process.newest {
             process.newest = connection;
-            process.has_exited = false;
+            process.life = Life::Running;
             self.count -= std::mem::take(&mut process.requests).len();
         }
     }
@@ -121,10 +143,10 @@ impl Policy {
         self.check(process, now);
     }
 
-    /// Notes that the process which opened a connection has exited.
-    pub(super) fn exited(&mut self, process: &str, connection: ConnectionId, now: Duration) {
-        if let Some(known) = self.processes.get_mut(process) {
-            known.has_exited |= known.newest == connection;
+    /// Notes that the process which opened a connection has exited, or that its descendants have too.
+    pub(super) fn advance(&mut self, process: &str, connection: ConnectionId, life: Life, now: Duration) {
+        if let Some(known) = self.processes.get_mut(process).filter(|it| it.newest == connection) {
+            known.life = known.life.max(life);
         }
         self.check(process, now);
     }
@@ -141,23 +163,21 @@ impl Policy {
         if self.processes.get(process).is_some_and(lives_on) {
             self.lose_proof(process);
         }
-        self.processes.get(process).is_some_and(|it| it.newest == connection && !it.has_exited)
+        self.processes.get(process).is_some_and(|it| it.newest == connection && it.life != Life::Gone)
     }
 
-    /// Schedules the requests of a process if it is dead.
+    /// Schedules those requests of a process for which its death is proved.
     fn check(&mut self, id: &str, now: Duration) {
-        let is_over = |it: &Process| it.open.is_empty() && (it.has_exited || it.requests.is_empty());
-        if !self.processes.get(id).is_some_and(is_over) {
-            return;
+        let Some(process) = self.processes.get_mut(id).filter(|it| it.open.is_empty()) else { return };
+        let life = process.life;
+        let is_proved = |request: &Request| life >= if request.protects_work { Life::Gone } else { Life::Exited };
+        for (_, request) in process.requests.extract_if(.., |_, request| is_proved(request)) {
+            let crash = self.pacing.crash_of(&lease_of(&request), process.first_seen, now);
+            let due = now.saturating_add(self.delay).saturating_add(crash.pause);
+            self.scheduled.entry(due).or_default().push(Due { request, crash });
         }
-        let Some(process) = self.processes.remove(id) else { return };
-        // Several requests for one lease, such as permits, are one death.
-        let mut pauses = BTreeMap::new();
-        for request in process.requests.into_values() {
-            let lease = (request.namespace.clone(), request.name.clone());
-            let pause = *pauses.entry(lease).or_insert_with_key(|lease| self.pacing.note_death(lease, now));
-            let due = now.saturating_add(self.delay).saturating_add(pause);
-            self.scheduled.entry(due).or_default().push(request);
+        if process.requests.is_empty() {
+            self.processes.remove(id);
         }
     }
 
@@ -166,7 +186,7 @@ impl Policy {
     }
 
     /// Returns the requests to end now. The caller must pass their number to [`Self::finish`] afterwards.
-    pub(super) fn take_due(&mut self, now: Duration) -> Vec<Request> {
+    pub(super) fn take_due(&mut self, now: Duration) -> Vec<Due> {
         let mut due = Vec::new();
         while let Some(first) = self.scheduled.first_entry().filter(|first| *first.key() <= now) {
             due.extend(first.remove());
@@ -174,7 +194,13 @@ impl Policy {
         due
     }
 
-    pub(super) const fn finish(&mut self, count: usize) {
+    /// Frees the room of `count` requests. Only those that have `held` their leases slow down later handovers.
+    pub(super) fn finish(&mut self, count: usize, held: Vec<Due>) {
+        held.into_iter().for_each(|due| self.pacing.remember(lease_of(&due.request), due.crash));
         self.count -= count;
     }
+}
+
+fn lease_of(request: &Request) -> pacing::Lease {
+    (request.namespace.clone(), request.name.clone())
 }

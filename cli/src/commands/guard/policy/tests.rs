@@ -9,31 +9,37 @@ const fn ms(ms: u64) -> Duration {
 }
 
 fn request(id: &str, name: &str) -> Request {
-    Request { id: id.into(), namespace: "default".into(), name: name.into(), holder: "a".into() }
+    Request { id: id.into(), namespace: "default".into(), name: name.into(), holder: "a".into(), protects_work: true }
 }
 
 fn due_ids(policy: &mut Policy, now: Duration) -> Vec<String> {
-    policy.take_due(now).into_iter().map(|request| request.id).collect()
+    policy.take_due(now).into_iter().map(|due| due.request.id).collect()
+}
+
+impl Policy {
+    fn exited(&mut self, process: &str, connection: ConnectionId, now: Duration) {
+        self.advance(process, connection, Life::Gone, now);
+    }
 }
 
 fn with_one_request(delay: Duration) -> Policy {
     let mut policy = Policy::new(delay, ROOMY);
-    policy.connect("p", 1);
+    policy.connect("p", 1, ms(0));
     policy.add("p", 1, request("r", "main")).unwrap();
     policy
 }
 
 /// Lets a process die that has one request for each name, and returns the pause of the earliest.
 fn crash(policy: &mut Policy, names: &[&str], now: Duration) -> Duration {
-    policy.connect("p", 1);
+    policy.connect("p", 1, now);
     for (number, name) in names.iter().enumerate() {
         policy.add("p", 1, request(&number.to_string(), name)).unwrap();
     }
     policy.closed("p", 1, now);
     policy.exited("p", 1, now);
     let due = policy.next_due().unwrap();
-    let count = policy.take_due(Duration::MAX).len();
-    policy.finish(count);
+    let held = policy.take_due(Duration::MAX);
+    policy.finish(held.len(), held);
     due - now
 }
 
@@ -53,7 +59,7 @@ fn request_is_due_only_after_both_the_exit_and_the_close() {
 #[test]
 fn reconnection_replaces_the_requests_and_an_inherited_socket_still_delays_them() {
     let mut policy = with_one_request(ms(0));
-    policy.connect("p", 2);
+    policy.connect("p", 2, ms(0));
     policy.add("p", 2, request("new", "main")).unwrap();
     policy.add("p", 1, request("stale", "main")).unwrap();
     assert!(!policy.awaits_exit("p", 1, ms(0)) && policy.awaits_exit("p", 2, ms(0)));
@@ -83,6 +89,37 @@ fn crash_loop_doubles_the_pause_until_a_quiet_minute() {
 }
 
 #[test]
+fn only_heartbeats_end_before_the_descendants() {
+    let mut policy = with_one_request(ms(0));
+    policy.add("p", 1, Request { protects_work: false, ..request("heartbeat", "node") }).unwrap();
+    policy.closed("p", 1, ms(0));
+    policy.advance("p", 1, Life::Exited, ms(0));
+    assert_eq!(due_ids(&mut policy, ms(4000)), ["heartbeat"]);
+    assert!(policy.awaits_exit("p", 1, ms(4000)));
+    policy.advance("p", 1, Life::Gone, ms(4000));
+    assert_eq!(due_ids(&mut policy, ms(4000)), ["r"]);
+}
+
+#[test]
+fn deaths_that_come_together_are_one_crash_and_those_of_standbys_are_none() {
+    let mut policy = Policy::new(ms(0), ROOMY);
+    let deaths =
+        [(1000, false, 0), (5000, true, 0), (5020, true, 0), (6999, true, 0), (7000, true, 250), (7001, true, 250)];
+    for connection in 0..deaths.len() as u64 {
+        policy.connect(&connection.to_string(), connection, ms(0));
+        policy.add(&connection.to_string(), connection, request("r", "main")).unwrap();
+    }
+    for (connection, (at, has_held, pause)) in (0..).zip(deaths) {
+        policy.closed(&connection.to_string(), connection, ms(at));
+        policy.exited(&connection.to_string(), connection, ms(at));
+        assert_eq!(policy.next_due(), Some(ms(at + pause)));
+        let due = policy.take_due(Duration::MAX);
+        policy.finish(1, if has_held { due } else { Vec::new() });
+    }
+    assert_eq!(crash(&mut policy, &["main"], ms(7002)), ms(500), "a restarted process crashes anew");
+}
+
+#[test]
 fn full_pacing_table_forgets_the_oldest_lease() {
     let mut policy = Policy::new(ms(0), Limits { paced_leases: 2, ..ROOMY });
     for (now, name) in ["a", "b", "c"].into_iter().enumerate() {
@@ -94,8 +131,8 @@ fn full_pacing_table_forgets_the_oldest_lease() {
 #[test]
 fn limits_count_requests_until_they_are_finished() {
     let mut policy = Policy::new(ms(0), Limits { requests_per_process: 2, requests: 3, ..ROOMY });
-    policy.connect("p", 1);
-    policy.connect("q", 2);
+    policy.connect("p", 1, ms(0));
+    policy.connect("q", 2, ms(0));
     let added = ["a", "b", "b", "c"].map(|id| policy.add("p", 1, request(id, id)));
     assert_eq!(added, [Ok(()), Ok(()), Ok(()), Err(Full::Process(2))]);
     policy.add("q", 2, request("d", "d")).unwrap();
@@ -103,7 +140,7 @@ fn limits_count_requests_until_they_are_finished() {
     policy.exited("p", 1, ms(0));
     assert_eq!(due_ids(&mut policy, ms(0)), ["a", "b"]);
     assert_eq!(policy.add("q", 2, request("e", "e")), Err(Full::Guard(3)));
-    policy.finish(2);
+    policy.finish(2, Vec::new());
     assert_eq!(policy.add("q", 2, request("e", "e")), Ok(()));
 }
 
@@ -140,7 +177,7 @@ fn random_events_end_exactly_the_requests_of_dead_processes() {
             now += ms(random.random_range(0..200));
             if truths.is_empty() || random.random_range(0..8) == 0 {
                 let process = format!("p{}", random.random_range(0..5));
-                policy.connect(&process, truths.len() as u64);
+                policy.connect(&process, truths.len() as u64, now);
                 let requests = BTreeSet::new();
                 truths.push(Truth { process, closed_at: None, exited_at: None, has_lost_proof: false, requests });
             }
@@ -170,9 +207,9 @@ fn random_events_end_exactly_the_requests_of_dead_processes() {
                 }
                 _ => {}
             }
-            for request in policy.take_due(now) {
-                check_ending(&mut truths, &request, now - delay);
-                policy.finish(1);
+            for due in policy.take_due(now) {
+                check_ending(&mut truths, &due.request, now - delay);
+                policy.finish(1, vec![due]);
                 ended += 1;
             }
         }
@@ -182,9 +219,9 @@ fn random_events_end_exactly_the_requests_of_dead_processes() {
             policy.closed(&truth.process, connection as u64, now);
             policy.exited(&truth.process, connection as u64, now);
         }
-        for request in policy.take_due(now + delay + ms(15_000)) {
-            check_ending(&mut truths, &request, now);
-            policy.finish(1);
+        for due in policy.take_due(now + delay + ms(15_000)) {
+            check_ending(&mut truths, &due.request, now);
+            policy.finish(1, vec![due]);
         }
         let newest = BTreeMap::from_iter(truths.iter().map(|truth| (&truth.process, truth)));
         let missed = newest.values().find(|truth| !truth.has_lost_proof && !truth.requests.is_empty());
