@@ -156,10 +156,9 @@ test_chart() {
     holds StatefulSet '.spec.template.metadata.labels.team == "a"'
     refused insecure template --set "$secure,security.insecure=flase"
     refused replicas template --set "$secure,replicas=three"
-    [[ $(template --set "$secure") != *WARNING* ]] || fail "_values.tpl does not know a key of values.yaml"
-    [[ $(template --set "$secure,image.tga=1") == *WARNING*image.tga* ]] || fail "an unknown key causes no warning"
-    [[ $(template --set "$secure,backup=true,monitoring.alerts.enabled=true" --set-json 'extraConfig={}') == \
-        *WARNING*backup*WARNING*monitoring.alerts* ]] || fail "values without effect cause no warning"
+    refused image.tga template --set "$secure,image.tga=1"
+    refused backup template --set "$secure,backup=true"
+    refused monitoring.alerts template --set "$secure,monitoring.alerts.enabled=true" --set-json 'extraConfig={}'
     render --set "$secure,bootstrap=false,envFrom[0].secretRef.name=s3" --api-versions batch/v1/Job
     holds Job '.metadata.name == "tenure-upgrade-check"'
     holds Job '.spec.template.spec.containers[0].envFrom == [{secretRef: {name: "s3", optional: true}}]'
@@ -376,6 +375,10 @@ test_guard() {
     say "the guard's unit handed over the lease of a killed service"
     [[ $(on machine systemctl show --property After tenure-guard@app) == *network-online.target* ]] ||
         fail "the guard can outlive the network"
+    directory=$(on machine stat -c %i /run/tenure-guard/app)
+    on machine sh -c 'exec 3</run/tenure-guard/app && systemctl restart tenure-guard@app'
+    [ "$(on machine stat -c %i /run/tenure-guard/app)" = "$directory" ] ||
+        fail "a restart replaces the directory that containers have mounted"
     on machine systemctl stop tenure-guard@app
     ! on machine systemctl is-failed --quiet tenure-guard@app || fail "stopping the guard fails its unit"
     on machine systemctl start tenure-guard@app

@@ -79,7 +79,7 @@ def test_the_address_and_haproxy_follow_a_check_a_yield_and_a_link(hosts):
     serves(second)
     assert "the check failed (exit status: 22) curl" in log_of(f"web-{first.name}")
     assert status(f"http://{first.ip}:4040/leader") == "503" and "10.0.0.100" not in first.addresses()
-    until(lambda: page(f"http://{first.ip}:4040/") == page(f"http://{second.ip}:4040/leader"), "both name the leader")
+    until(lambda: page(f"http://{first.ip}:4040/livez") == page(f"http://{second.ip}:4040/"), "both name the leader")
 
     (FILES / first.name / "ready").write_text(first.name)
     until(lambda: waiters("web") == 1, "it campaigns again")
@@ -124,7 +124,7 @@ def test_health_goes_by_the_clock_of_the_lease_in_an_outage(replicas):
         until(lambda port=port: status(f"http://127.0.0.1:{port}/leader") == "200", "it leads")
     for node in (1, 2, 3):
         replicas.kill(node)
-    until(lambda: page("http://127.0.0.1:4042/") == '{"name":""}\n', "the short lease has no known leader")
+    until(lambda: page("http://127.0.0.1:4042/livez") == '{"name":""}\n', "the short lease has no known leader")
     assert status("http://127.0.0.1:4042/leader") == "503" and status("http://127.0.0.1:4042/other") == "404"
     idle = [socket.create_connection(("127.0.0.1", 4041)) for _ in range(140)]
     assert json.loads(page("http://127.0.0.1:4041/leader")) == {"name": 'a "b"'}

@@ -145,7 +145,7 @@ def test_a_candidate_leaves_the_queue_at_its_first_failure():
         ("--check true --check-interval 0s", "longer than 0"),
         ("--check true --check-timeout 0s", "longer than 0"),
         ("--check-failures 3", "--check <COMMAND>"),
-        ("--listen-strict", "--listen <IP:PORT>"),
+        ("--listen-strict", "remove it"),
     ],
 )
 def test_a_wrong_flag_fails_at_the_start(flags, error):
@@ -153,18 +153,15 @@ def test_a_wrong_flag_fails_at_the_start(flags, error):
     assert done.returncode == 2 and error in done.stderr, done.stderr
 
 
-def test_the_root_of_a_standby_is_unavailable_only_on_request():
-    def status(port):
-        curl = ["curl", "-sm", "5", "-X", "OPTIONS", "-o", "/dev/null", "-w", "%{http_code}", f"127.0.0.1:{port}/"]
+def test_the_root_of_a_standby_is_unavailable():
+    def status(port, path="/"):
+        curl = ["curl", "-sm", "5", "-X", "OPTIONS", "-o", "/dev/null", "-w", "%{http_code}", f"127.0.0.1:{port}{path}"]
         return subprocess.run(curl, capture_output=True, text=True, check=False).stdout
 
-    leader = elect("root", "--listen", "127.0.0.1:4051", "--listen-strict")
+    leader = elect("root", "--listen", "127.0.0.1:4051")
     until(lambda: status(4051) == "200", "it leads")
-    strict = elect("root", "--listen", "127.0.0.1:4052", "--listen-strict")
-    until(lambda: status(4052) == "503", "the strict standby answers")
-    assert "warning" not in log_of("root")
-    usual = elect("root", "--listen", "127.0.0.1:4053")
-    until(lambda: status(4053) == "200", "the usual standby answers")
-    assert status(4053) == "200" and log_of("root").count("add --listen-strict") == 1
-    for process in (leader, strict, usual):
+    standby = elect("root", "--listen", "127.0.0.1:4052")
+    until(lambda: status(4052) == "503", "the standby answers")
+    assert status(4052, "/livez") == "200"
+    for process in (leader, standby):
         process.terminate()

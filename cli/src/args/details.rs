@@ -159,10 +159,11 @@ const EXEC: &[&str] = &[
     "Pauses: If SIGSTOP or a debugger suspends `tenure exec`, the watchdog kills the command and prints a message when \
      a tenth of `--stop-before` (at most 250 ms) remains until the deadline. When resumed, `tenure exec` exits with \
      122. There is no watchdog when `tenure exec` is PID 1.",
-    "Background processes: If the command exits on its own, its background processes are reported (except with `-q`) \
-     and continue without the lease. To keep the lease for them, use `--wait-for-all` or end your script with `wait`. \
-     `tenure exec` always waits for processes that it lacks permission to signal, unless they have their own session, \
-     as daemons do.",
+    "Background processes: When the command exits, its background processes are reported and receive SIGTERM after \
+     1 s, and SIGKILL 10 s later. The lease is released once they have exited. To let them finish, use \
+     `--wait-for-all` or end your script with `wait`. A script that starts a daemon needs `--keep-daemons`. Even then, \
+     `tenure exec` waits for processes that it lacks permission to signal, unless they have their own session, as \
+     daemons do.",
     "Unkillable processes: An unprivileged user cannot signal processes under `sudo`, and a process stuck in the \
      kernel survives SIGKILL. `tenure exec` reports these processes after one second and waits for them, renewing the \
      lease for as long as the cluster allows. Once the lease is lost, SIGINT or SIGTERM makes it stop waiting, report \
@@ -193,10 +194,9 @@ const CRON: &[&str] = &[
     "`--retries 3`: Retries a failed or timed-out run up to three times across all machines. The delay doubles from 2 \
      s up to 45 s.",
     "SIGINT, SIGTERM, SIGHUP and SIGQUIT are forwarded to the running command, and stop the runner. The run is then \
-     completed only if the command exits with 0.",
+     not completed, even if the command exits with 0, so another runner repeats it.",
     "`--drain 10m`: Delays forwarding SIGTERM by up to 10 minutes, so that the run can finish. `--kill-after` is \
-     measured from when the runner receives SIGTERM, and disables the delay unless it is longer than `--drain`. With \
-     `--drain-first`, the delay always applies, and `--kill-after` is measured from its end.",
+     measured from the end of that delay.",
     "A runner keeps running through cluster outages and failed commands, but exits if it cannot parse the job's \
      stored schedule. Each run publishes the schedule, time zone and next scheduled time as JSON in its holder data.",
 ];
@@ -206,11 +206,11 @@ const JOBS: &[&str] =
      pending. With `--no-wait`, it only submits the request."];
 const GUARD: &[&str] = &[
     "An SDK, `tenure elect` or `tenure heartbeat` registers its requests with the guard if TENURE_GUARD is set. When \
-     Linux reports that the process has exited, and its socket is closed, the guard ends those requests in the \
-     cluster. A successor then starts within milliseconds. In every other case, the lease expires as usual.",
-    "The guard does not cover a frozen process or a dead host. It does not wait for programs that the leader has \
-     started, or for writes in flight. Use fencing tokens, or set `--delay`.",
-    "Each further death on the same lease within a minute delays the handover, from 250 ms up to 15 s.",
+     Linux reports that the process and its children have exited, the guard ends those requests in the cluster. A \
+     successor then starts within milliseconds. In every other case, the lease expires as usual.",
+    "The guard does not cover a frozen process or a dead host. It does not wait for work on other hosts, or for writes \
+     in flight. Use fencing tokens, or set `--delay`.",
+    "Each further crash of a holder of the same lease within a minute delays the handover, from 250 ms up to 15 s.",
     "The guard keeps no files, and needs only the `acquire` permission. It keeps running while the cluster is \
      unreachable, and retries each handover for a minute. After a restart, processes register again within a second.",
 ];

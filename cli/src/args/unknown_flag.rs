@@ -26,6 +26,9 @@ const SYNONYMS: [(&str, &str, &str); 17] = [
     ("-l", "--observe", ""),
 ];
 
+/// Flags whose effect needs no flag.
+const ALWAYS_ON: [&str; 3] = ["--repeat-interrupted", "--drain-first", "--listen-strict"];
+
 fn set_tip(error: &mut clap::Error, tip: String) {
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
 }
@@ -65,7 +68,11 @@ pub(super) fn correct_tip(error: &mut clap::Error, command: &clap::Command) -> b
     if let Some((_, flag, rest)) = synonym {
         set_tip(error, format!("use {flag}{rest}"));
     }
-    synonym.is_some()
+    let is_always_on = ALWAYS_ON.contains(&unknown.as_str());
+    if is_always_on {
+        set_tip(error, "remove it: its effect is always on".to_owned());
+    }
+    synonym.is_some() || is_always_on
 }
 
 /// Tells whether two words differ by one added, missing or replaced character, or by one swap of neighbours.
@@ -107,6 +114,7 @@ mod tests {
             ("get a --consistency=s", "use --stale"),
             ("watch a --rev 7", "use --after"),
             ("cluster add-member 4 a:1 --learner", "use --learner-only"),
+            ("cron a @daily --drain-first -- true", "remove it"),
             ("elect -l a", "use --observe"),
             ("elect --listen a", "use --observe"),
         ] {

@@ -196,7 +196,7 @@ pub(crate) async fn nodes(client: &Client, printer: Printer, namespace: &str, ar
 /// Prints all nodes, and then their changes.
 async fn follow(client: &Client, mut rows: Rows, list: ListRequest, nodes: NodesBuilder) -> Result<(), Failed> {
     rows.table = rows.table.streaming();
-    let mut changes = nodes.require_quorum(true).changes().await?;
+    let mut changes = nodes.changes().await?;
     // The times at which nodes have left, which cannot be read any more when such a node is deleted.
     let mut left: BTreeMap<(String, String), Timestamp> = BTreeMap::new();
     loop {

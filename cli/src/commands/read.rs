@@ -443,7 +443,6 @@ async fn follow(
         (false, name) => format!("{}/{name}", request.namespace),
     };
     let mut watch = client.raw().watch(request).await?;
-    watch.require_quorum(true);
     if printer.watched {
         // Without this note the screen could stay empty for hours.
         note(&format!("watching {place}; press Ctrl-C to stop"));

@@ -136,7 +136,9 @@ impl Lines {
     /// Waits until all lines are written, for a limited time.
     pub(crate) async fn end(mut self) {
         self.lines = None;
-        let _ = tokio::time::timeout(FLUSH_TIMEOUT, &mut self.failed).await;
+        if !self.failed.is_terminated() {
+            let _ = tokio::time::timeout(FLUSH_TIMEOUT, &mut self.failed).await;
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
     policy::{Action, LeaseReport, LeaseState, Loss, Outcome, Policy},
     results,
     roster::{Entry, Roster},
-    rules::Rules,
+    rules::{Leftovers, Rules},
     survivors::{Notes, keep},
     waiting::MAX_SLEEP,
     watchdog::Watchdog,
@@ -243,34 +243,38 @@ impl<'a> Attendant<'a> {
         if !self.child.leaves_something() {
             return Some(status);
         }
-        if self.policy.are_leftovers_in_background(clock::readings()) {
-            return self.leaves_in_background().then_some(status);
+        if self.policy.are_leftovers_in_background(clock::readings()) && self.leaves_in_background() {
+            return Some(status);
         }
         let actions = self.policy.on_leftovers(clock::readings());
         self.perform(actions);
         None
     }
 
-    /// Names the processes that a command has left when it ended by itself, and tells whether they go on without the
-    /// lease. Work of another user is waited for, unless it has become a daemon with a session of its own.
+    /// Deals with the processes that a command has left when it ended by itself, and tells whether it is done. Work of
+    /// another user is never kept, unless it has become a daemon with a session of its own.
     fn leaves_in_background(&mut self) -> bool {
         let left = self.child.processes();
-        let place = self.place;
-        let waits =
-            self.rules.wait_for_all || left.iter().any(|left| left.refuses_signals() && left.is_in_our_session());
         // The last process may just have ended.
         if left.is_empty() && !self.child.leaves_something() {
             return true;
         }
-        if !waits && !self.rules.quiet {
-            let heading = format!(
-                "the command has left processes, which keep running without {place}; --wait-for-all holds it for them:"
-            );
-            self.notes.name(&heading, &left);
-        } else if waits && !(self.rules.quiet && self.rules.wait_for_all) {
-            self.notes.name(&format!("the command has left processes; {place} is held until they exit:"), &left);
+        let is_work_of_another = |left: &Process| left.refuses_signals() && left.is_in_our_session();
+        match self.rules.leftovers {
+            Leftovers::Stop => {
+                let heading = "stopping the processes that the command has left; --wait-for-all waits for them, and \
+                               --keep-daemons keeps them:";
+                self.notes.name(heading, &left);
+                self.policy.on_cleanup(clock::readings());
+            }
+            Leftovers::Keep if !left.iter().any(is_work_of_another) => return true,
+            Leftovers::WaitFor if self.rules.quiet => {}
+            Leftovers::WaitFor | Leftovers::Keep => {
+                let heading = format!("the command has left processes; {} is held until they exit:", self.place);
+                self.notes.name(&heading, &left);
+            }
         }
-        !waits
+        false
     }
 
     /// Names the processes that cannot be made to end, or that keep this process from being stopped.

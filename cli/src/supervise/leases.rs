@@ -94,7 +94,7 @@ impl Leases {
         self.0.iter().filter(applies).for_each(|lease| lease.set_stop_cause(cause.clone()));
     }
 
-    /// Releases all of them, and returns the first error.
+    /// Releases all of them. Returns the first loss that this reveals, or else the first error.
     pub(crate) async fn release(&self) -> Result<(), Error> {
         release(self.0.iter()).await
     }
@@ -108,6 +108,11 @@ impl Leases {
         let is_kept = |lease: &&Lease| lease.lost_reason().is_none_or(|reason| reason.awaits_release());
         release(self.0.iter().filter(is_kept)).await
     }
+}
+
+/// Tells whether a release has failed because it found its lease lost.
+pub(crate) fn is_loss(error: &Error) -> bool {
+    error.reason() == Some("HOLD_ENDED")
 }
 
 async fn first_of<F: Future>(futures: impl Iterator<Item = F>) {
@@ -126,7 +131,8 @@ async fn release(leases: impl Iterator<Item = &Lease>) -> Result<(), Error> {
     poll_fn(|context| {
         releases.retain_mut(|release| {
             let Poll::Ready(released) = release.as_mut().poll(context) else { return true };
-            failure = failure.take().or(released.err());
+            // A loss matters more than any other error.
+            failure = failure.take().into_iter().chain(released.err()).min_by_key(|error| !is_loss(error));
             false
         });
         if releases.is_empty() { Poll::Ready(()) } else { Poll::Pending }

@@ -27,10 +27,37 @@ pub(crate) struct Rules {
     pub(crate) timeout: Option<(Duration, Duration)>,
     /// The time for which TERM is kept from the command, so that it can finish.
     pub(crate) finish_within: Option<Duration>,
-    /// True if `kill_after` excludes the time for which TERM is kept from the command.
-    pub(crate) drain_first: bool,
-    pub(crate) wait_for_all: bool,
+    pub(crate) leftovers: Leftovers,
     pub(crate) quiet: bool,
+}
+
+/// What becomes of the processes that a command leaves when it ends by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Leftovers {
+    Stop,
+    WaitFor,
+    Keep,
+}
+
+// The flags that `exec` and `cron` share. A doc comment would become the help of the commands.
+#[derive(clap::Args, Clone, Copy, Debug)]
+pub(crate) struct LeftoverArgs {
+    /// Wait for the command's background processes to exit, instead of stopping them
+    #[arg(long)]
+    wait_for_all: bool,
+    /// Let the command's background processes keep running without the lease, instead of stopping them
+    #[arg(long, conflicts_with = "wait_for_all")]
+    keep_daemons: bool,
+}
+
+impl From<LeftoverArgs> for Leftovers {
+    fn from(args: LeftoverArgs) -> Self {
+        match args {
+            LeftoverArgs { wait_for_all: true, .. } => Self::WaitFor,
+            LeftoverArgs { keep_daemons: true, .. } => Self::Keep,
+            LeftoverArgs { .. } => Self::Stop,
+        }
+    }
 }
 
 impl Rules {
@@ -42,8 +69,7 @@ impl Rules {
             kill_after: None,
             timeout: None,
             finish_within: None,
-            drain_first: false,
-            wait_for_all: false,
+            leftovers: Leftovers::Stop,
             quiet,
         }
     }

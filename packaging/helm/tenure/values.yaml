@@ -1,4 +1,4 @@
-# docs/operations/helm.md shows how to use these values. An unknown key causes a warning.
+# docs/operations/helm.md shows how to use these values. An unknown key is an error.
 
 image:
   # The repository is required. Build the image with the Dockerfile, and push it to a registry of yours.

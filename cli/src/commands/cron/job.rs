@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::{
     CatchUp, CronArgs, Overlap,
-    plan::{Flags, Times, hash, minus, plus},
+    plan::{Flags, MAX_RECENT_DELAY, Times, hash, minus, plus},
     seen::Run,
     timetable::Timetable,
 };
@@ -181,6 +181,7 @@ impl Job {
         let settled = done_until.or_else(|| timestamp(newest.as_ref())?.checked_sub(Duration::from_secs(1)).ok());
         let missed = settled.and_then(|settled| match self.args.catch_up {
             CatchUp::None => None,
+            CatchUp::Recent => self.timetable().last_between(settled.max(minus(started, MAX_RECENT_DELAY)), started),
             CatchUp::Last => self.timetable().last_between(settled, started),
             CatchUp::All => self.timetable().after(settled).filter(|due| *due <= started),
         });
@@ -209,7 +210,12 @@ impl Job {
 
     /// Says at the start that runs are made up, or that the clock is behind.
     pub(super) fn introduce(&self, next: Option<Timestamp>, done_until: Option<Timestamp>) {
-        if let Some(missed) = next.filter(|due| *due <= self.started() && self.args.catch_up != CatchUp::None) {
+        let catches_up = |due: &Timestamp| match self.args.catch_up {
+            CatchUp::None => false,
+            CatchUp::Recent => plus(*due, MAX_RECENT_DELAY) >= self.started(),
+            CatchUp::Last | CatchUp::All => true,
+        };
+        if let Some(missed) = next.filter(|due| *due <= self.started() && catches_up(due)) {
             self.say(&format!("catching up; the run of {missed} is still pending"));
         }
         if let Some(done) = done_until.filter(|done| done.duration_since(clock::now()) > MAX_SKEW) {

@@ -22,7 +22,7 @@ mod timetable;
 
 use std::{ffi::OsString, time::Duration};
 
-use clap::{builder::BoolishValueParser, value_parser};
+use clap::value_parser;
 use jiff::Timestamp;
 use serde_json::json;
 use tenure_client::v1::{self, left_out::Reason};
@@ -39,7 +39,7 @@ use crate::{
     },
     commands::terms::parse_time,
     output::print::Printer,
-    supervise::rules::HoldArgs,
+    supervise::rules::{HoldArgs, LeftoverArgs},
 };
 
 /// A `--timeout` of this length is surely meant for the run, and not for a request.
@@ -55,8 +55,9 @@ pub(crate) struct CronArgs {
     /// Time zone of the schedule [default: that of a CRON_TZ= or TZ= before it, or UTC]
     #[arg(long, value_name = "ZONE")]
     pub(crate) time_zone: Option<String>,
-    /// Which missed runs from before this process started to catch up on
-    #[arg(long, value_enum, default_value = "none")]
+    /// Which missed runs from before this process started to catch up on; recent is the last one, if it is at most five
+    /// minutes late
+    #[arg(long, value_enum, default_value = "recent")]
     pub(crate) catch_up: CatchUp,
     /// What to do if a run is due while the previous run is still active
     #[arg(long, value_enum, default_value = "wait")]
@@ -77,24 +78,17 @@ pub(crate) struct CronArgs {
     /// Maximum attempts per run, including attempts that could not start or whose runner died [default: no limit]
     #[arg(long, value_parser = value_parser!(u32).range(1..), allow_negative_numbers = true, value_name = "N")]
     pub(crate) max_attempts: Option<u32>,
-    /// Treat a run as unfinished if its command was signalled to stop, even if it exits with 0
-    #[arg(long)]
-    pub(crate) repeat_interrupted: bool,
     /// Delay each run by up to this time; the delay is derived from the job name
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     pub(crate) jitter: Option<Duration>,
-    /// Hold the lease until the command's background processes have also exited
-    #[arg(long)]
-    pub(crate) wait_for_all: bool,
+    #[command(flatten)]
+    pub(crate) leftovers: LeftoverArgs,
     /// Time for a run to finish after the runner receives SIGTERM, or to exit when it is replaced, times out or is
     /// asked to yield [default with --overlap replace: 30s]
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     pub(crate) drain: Option<Duration>,
-    /// Always wait for --drain before forwarding SIGTERM, and measure --kill-after from the forwarded signal
-    #[arg(long, env = "TENURE_DRAIN_FIRST", hide_env_values = true, value_parser = BoolishValueParser::new())]
-    pub(crate) drain_first: bool,
-    /// Kill the command and its descendants this long after SIGINT, SIGTERM, SIGHUP, SIGQUIT or a yield request
-    /// [default: never]
+    /// Kill the command and its descendants this long after they were signalled to stop, which for SIGTERM is at the end
+    /// of --drain [default: never]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) kill_after: Option<Duration>,
     /// Print the next N scheduled times and exit; needs no cluster or command
@@ -117,18 +111,13 @@ impl CronArgs {
         let is_own = own.any(|word| word.as_encoded_bytes().starts_with(b"--timeout"));
         self.doubtful_timeout = timeout.filter(|_| is_own && self.run_timeout.is_none());
     }
-
-    /// Returns the time for which TERM is kept from a command. Without `--drain-first`,
-    /// `--kill-after` limits the whole shutdown, so a drain time that does not fit into it is skipped.
-    fn time_to_finish(&self) -> Option<Duration> {
-        self.drain.filter(|drain| self.drain_first || self.kill_after.is_none_or(|limit| *drain < limit))
-    }
 }
 
 // The variants of these two have no doc comments, with which clap would print the long form of the help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum CatchUp {
     None,
+    Recent,
     Last,
     All,
 }
@@ -163,12 +152,6 @@ fn read_schedule(args: &CronArgs) -> Result<Timetable, Failed> {
             return Err(Failed::Usage(text.into()).hint(hint));
         }
         note(&format!("warning: {text}"));
-    }
-    if args.drain.is_some() && args.time_to_finish().is_none() && !args.hold.quiet {
-        note(
-            "warning: --kill-after is measured from the signal and is not longer than --drain, so SIGTERM is forwarded \
-             immediately; add --drain-first to let the run finish first",
-        );
     }
     Ok(timetable)
 }

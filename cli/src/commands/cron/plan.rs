@@ -26,6 +26,8 @@ const ORPHAN_GRACE: Duration = Duration::from_secs(30);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(45);
 /// With `--overlap skip` and no timeout, a run may take this long, or until the third due time after it.
 const SKIPPING_TIME: Duration = Duration::from_secs(3600);
+/// With `--catch-up recent`, a run may start this long after its due time.
+pub(super) const MAX_RECENT_DELAY: Duration = Duration::from_mins(5);
 const SECOND: Duration = Duration::from_secs(1);
 
 pub(super) fn plus(time: Timestamp, duration: Duration) -> Timestamp {
@@ -302,10 +304,12 @@ impl Plan {
     /// Follows `--catch-up` for a run that was due before this process started.
     fn missed(&mut self, at: &Situation<'_>, due: Timestamp) -> Option<Step> {
         let started = minus(at.times.now, at.times.uptime);
+        let last = || at.timetable.last_unpaused(due, started);
         let until = match self.flags.catch_up {
             _ if due > started || self.helps => None,
             CatchUp::None => Some(started),
-            CatchUp::Last => at.timetable.last_unpaused(due, started).map(|last| minus(last, SECOND)),
+            CatchUp::Recent if plus(last().unwrap_or(due), MAX_RECENT_DELAY) < started => Some(started),
+            CatchUp::Recent | CatchUp::Last => last().map(|last| minus(last, SECOND)),
             CatchUp::All => None,
         }?;
         let waited = at.times.uptime.saturating_sub(*self.missed_since.get_or_insert(at.times.uptime));

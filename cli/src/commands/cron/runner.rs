@@ -38,7 +38,7 @@ use crate::{
     },
     supervise::{
         attend::{Attendant, Ended},
-        leases::Leases,
+        leases::{Leases, is_loss},
         results::{failed_with, not_started},
         rules::Rules,
         waiting::{HANDLED, LATE_RELEASE_TIMEOUT, unless_ended},
@@ -49,7 +49,8 @@ use crate::{
 /// The number of due times that are printed at the start.
 const SHOWN_RUNS: usize = 3;
 /// The time for which a runner waits for a signal of its own after its command has failed. A supervisor that stops a
-/// service signals all of its processes, and the command may be the first to get it.
+/// service signals all of its processes, and the command may be the first to get it. After a success the
+/// runner waits a tenth as long, because a finished run should not be repeated.
 const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 /// The time for a completion after a signal to end. It outlasts the election of a raft leader.
 const LAST_COMPLETION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,9 +60,8 @@ pub(crate) async fn cron(client: &Client, namespace: &str, args: CronArgs, inher
     let rules = Rules {
         kill_after: args.kill_after,
         timeout: args.run_timeout.map(|limit| (limit, args.drain.unwrap_or(DEFAULT_DRAIN))),
-        finish_within: args.time_to_finish(),
-        drain_first: args.drain_first,
-        wait_for_all: args.wait_for_all,
+        finish_within: args.drain,
+        leftovers: args.leftovers.into(),
         ..args.hold.rules()
     };
     if let Some(watched) = Watched::from_environment() {
@@ -150,7 +150,11 @@ impl Runner {
                 self.give_up().await;
             }
             // A release that takes long goes on in the background, and one that fails leaves the hold to run out.
-            let _ = timeout(LATE_RELEASE_TIMEOUT, leases.release()).await;
+            if let Ok(Err(error)) = timeout(LATE_RELEASE_TIMEOUT, leases.release()).await
+                && is_loss(&error)
+            {
+                self.job.warn(&format!("another holder may have run beside {run}: {error}"));
+            }
             if self.failed_starts > 0 {
                 // The other runners go first.
                 self.unless_ended(sleep(retry_pause(self.failed_starts))).await;
@@ -256,7 +260,6 @@ impl Runner {
         let ended = attendant.run(&job.client, &mut self.signals).await;
         self.is_ending |= attendant.is_interrupted();
         let result = attendant.result();
-        let is_repeated = job.args.repeat_interrupted && attendant.was_asked_to_end();
         let why = match (ended, result) {
             (Ended::Stopped { why, is_gone: false }, _) => return Err(Failed::Refused(why)),
             (_, Some(result)) if !attendant.has_started() => {
@@ -264,10 +267,13 @@ impl Runner {
                 return Ok(None);
             }
             (Ended::Stopped { why, .. }, None) => why,
-            (_, Some(result)) if !result.failed && is_repeated => "it was interrupted".to_owned(),
-            (_, Some(result)) if !result.failed || attendant.has_timed_out() => return Ok(Some(result)),
+            // Many programs exit with 0 when a signal stops them halfway.
+            (_, Some(result)) if !result.failed && attendant.was_asked_to_end() => "it was interrupted".to_owned(),
+            (_, Some(result)) if attendant.has_timed_out() => return Ok(Some(result)),
             (_, result) => {
-                if attendant.was_left_to_finish() || self.unless_ended(sleep(SIGNAL_DELAY)).await.is_some() {
+                let has_succeeded = result.as_ref().is_some_and(|result| !result.failed);
+                let delay = if has_succeeded { SIGNAL_DELAY / 10 } else { SIGNAL_DELAY };
+                if attendant.was_left_to_finish() || self.unless_ended(sleep(delay)).await.is_some() {
                     return Ok(result);
                 }
                 leases.set_stop_cause(&StopCause::Shutdown);

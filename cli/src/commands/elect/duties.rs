@@ -3,7 +3,7 @@
 use std::{future::pending, net::SocketAddr, sync::Arc, time::Duration};
 
 use ipnet::IpNet;
-use tenure_client::{LeaderElection, Lease};
+use tenure_client::{ElectionBuilder, LeaderElection, Term};
 use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
 
 use super::{
@@ -26,12 +26,10 @@ pub(crate) struct DutyArgs {
     /// remove the others with it (see the sysctl `promote_secondaries`)
     #[arg(long, requires = "address", conflicts_with = "observe")]
     address_keep_prefix: bool,
-    /// Serve HTTP health checks on this address, such as 0.0.0.0:4040; /leader returns 200 on the leader, otherwise 503
+    /// Serve HTTP health checks on this address, such as 0.0.0.0:4040; / and /leader return 200 on the leader, otherwise
+    /// 503, and /livez always returns 200
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
-    /// Make / respond like /leader, as in Patroni; by default, / returns 200 on every candidate
-    #[arg(long, requires = "listen")]
-    listen_strict: bool,
     #[command(flatten)]
     check: CheckArgs,
 }
@@ -56,38 +54,37 @@ pub(super) struct Duties {
 }
 
 impl Duties {
-    /// Fails if the port, the device or an address cannot be used.
+    /// Returns the duties and their candidate. Fails if the port, the device or an address cannot be used.
     pub(super) async fn prepare(
         args: &DutyArgs,
-        election: &LeaderElection,
+        candidate: ElectionBuilder,
         duration: Duration,
-    ) -> Result<Self, Failed> {
+    ) -> Result<(Self, LeaderElection), Failed> {
         let (mut tasks, known) = (JoinSet::new(), watch::Sender::new(Known::default()));
+        let check = Check::of(&args.check, duration);
+        let fitness = Fitness::new(args.dev.is_some(), check.is_some());
+        let election = fitness.apply_to(candidate, known.subscribe()).build()?;
         if let Some(address) = args.listen {
             let failed = |error| Failed::Usage(format!("cannot listen on {address}: {error}; change --listen"));
             let listener = TcpListener::bind(address).await.map_err(failed)?;
-            tasks.spawn(listen::serve(listener, known.subscribe(), args.listen_strict));
+            tasks.spawn(listen::serve(listener, known.subscribe()));
             tasks.spawn(listen::follow(election.clone(), known.clone()));
         }
         let addresses = match &args.dev {
             Some(device) => Some(Addresses::prepare(&args.address, device, args.address_keep_prefix, duration).await?),
             None => None,
         };
-        let check = Check::of(&args.check, duration);
-        let fitness = Fitness::new(addresses.is_some(), check.is_some());
         if let Some(addresses) = &addresses {
             tasks.spawn(fitness.clone().examine_link(Arc::clone(&addresses.device)));
         }
         if let Some(check) = &check {
             tasks.spawn(fitness.clone().examine_service(check.clone()));
         }
-        Ok(Self { fitness, addresses, check, known, tasks })
+        Ok((Self { fitness, addresses, check, known, tasks }, election))
     }
 
-    pub(super) fn begin(&self, leadership: Lease) -> Arc<Lease> {
-        let leadership = Arc::new(leadership);
-        self.known.send_modify(|known| known.own = Some(Arc::clone(&leadership)));
-        leadership
+    pub(super) fn begin(&self, term: Term) {
+        self.known.send_modify(|known| known.own = Some(term));
     }
 
     /// Keeps the addresses on this host until the duties end, and returns only if that fails. Cancel-safe.
@@ -96,7 +93,7 @@ impl Duties {
         let (Some(addresses), Some(leadership)) = (&mut self.addresses, leadership) else { return pending().await };
         loop {
             // The loss of the device is no error: the next examination makes this process step down.
-            if let Err(failed) = addresses.keep(&leadership)
+            if let Err(failed) = addresses.keep(leadership.lease())
                 && addresses.device.failure().is_none()
             {
                 return failed;

@@ -2,14 +2,17 @@
 //!
 //! Only a leader tolerates failed checks. A candidate leaves the queue at the first, so it never begins to lead unwell.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::ready, sync::Arc, time::Duration};
 
+use tenure_client::ElectionBuilder;
 use tokio::{sync::watch, time::sleep};
 
-use super::{check::Check, device::Device};
+use super::{check::Check, device::Device, listen::Known};
 use crate::base::note::note;
 
 const LINK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the SDK looks at the verdicts.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The result of examining one thing, from the best to the worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +37,7 @@ impl Verdicts {
     }
 }
 
-/// The newest verdicts, which the campaign waits on.
+/// The newest verdicts, which the SDK's health check reads.
 #[derive(Clone)]
 pub(super) struct Fitness(watch::Sender<Verdicts>);
 
@@ -44,18 +47,25 @@ impl Fitness {
         Self(watch::Sender::new(Verdicts { link: first(has_device), check: first(has_check) }))
     }
 
-    /// Waits until the candidate may campaign, or until it may not.
-    pub(super) async fn may_campaign(&self, wanted: bool) {
-        self.until(|verdict| (verdict == Verdict::Fit) == wanted).await;
+    /// Makes the verdicts the health check of a candidate, if there is anything to examine.
+    pub(super) fn apply_to(&self, candidate: ElectionBuilder, known: watch::Receiver<Known>) -> ElectionBuilder {
+        if self.is_fit() {
+            return candidate;
+        }
+        let verdicts = self.0.subscribe();
+        candidate.health_check_interval(POLL_INTERVAL).health_check(move || {
+            let worst_allowed = if known.borrow().own.is_some() { Verdict::Tolerated } else { Verdict::Fit };
+            ready(if verdicts.borrow().worst() <= worst_allowed { Ok(()) } else { Err("not eligible".into()) })
+        })
     }
 
-    pub(super) async fn must_step_down(&self) {
-        self.until(|verdict| verdict == Verdict::Unfit).await;
+    fn is_fit(&self) -> bool {
+        self.0.borrow().worst() == Verdict::Fit
     }
 
-    async fn until(&self, condition: impl Fn(Verdict) -> bool) {
+    pub(super) async fn until_fit(&self) {
         // The channel cannot close, because this is a sender.
-        let _ = self.0.subscribe().wait_for(|verdicts| condition(verdicts.worst())).await;
+        let _ = self.0.subscribe().wait_for(|verdicts| verdicts.worst() == Verdict::Fit).await;
     }
 
     pub(super) async fn examine_link(self, device: Arc<Device>) {

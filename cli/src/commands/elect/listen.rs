@@ -2,23 +2,17 @@
 //!
 //! **Invariant**: `/leader` asks no replica, and reads the clock for each answer.
 
-use std::{
-    collections::VecDeque,
-    convert::Infallible,
-    future::ready,
-    sync::{Arc, Once},
-    time::Duration,
-};
+use std::{collections::VecDeque, convert::Infallible, future::ready, time::Duration};
 
 use hyper::{
-    Method, Request, Response, StatusCode,
+    Request, Response, StatusCode,
     body::Incoming,
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
     server::conn::http1,
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use tenure_client::{LeaderElection, LeaderState, Lease};
+use tenure_client::{LeaderElection, LeaderState, Term};
 use tokio::{
     net::TcpListener,
     sync::watch,
@@ -35,13 +29,13 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Holds what this process knows of the election.
 #[derive(Default)]
 pub(super) struct Known {
-    pub(super) own: Option<Arc<Lease>>,
+    pub(super) own: Option<Term>,
     /// The holder that the watch reports, while the watch works.
     watched: Option<String>,
 }
 
 /// Serves one request on each connection. The oldest connection makes room, so idle ones keep no health check out.
-pub(super) async fn serve(listener: TcpListener, known: watch::Receiver<Known>, is_strict: bool) {
+pub(super) async fn serve(listener: TcpListener, known: watch::Receiver<Known>) {
     let mut open = VecDeque::<AbortHandle>::new();
     loop {
         let stream = match listener.accept().await {
@@ -60,12 +54,7 @@ pub(super) async fn serve(listener: TcpListener, known: watch::Receiver<Known>, 
         }
         let known = known.clone();
         let service = service_fn(move |request: Request<Incoming>| {
-            let path = request.uri().path();
-            if path == "/" && request.method() == Method::OPTIONS && !is_strict {
-                warn_of_health_check();
-            }
-            let path = if path == "/" && is_strict { "/leader" } else { path };
-            ready(Ok::<_, Infallible>(answer(path, &known.borrow())))
+            ready(Ok::<_, Infallible>(answer(request.uri().path(), &known.borrow())))
         });
         let mut http = http1::Builder::new();
         http.keep_alive(false).half_close(true).max_buf_size(MAX_REQUEST_BYTES);
@@ -74,24 +63,14 @@ pub(super) async fn serve(listener: TcpListener, known: watch::Receiver<Known>, 
     }
 }
 
-/// HAProxy asks `OPTIONS /` unless it is told otherwise, and would then send traffic to every candidate.
-fn warn_of_health_check() {
-    static WARNING: Once = Once::new();
-    WARNING.call_once(|| {
-        note(
-            "warning: a health check requested /, which returns 200 on every candidate; use /leader, or add \
-             --listen-strict",
-        );
-    });
-}
-
 fn answer(path: &str, known: &Known) -> Response<String> {
-    let own = known.own.as_ref().filter(|own| own.is_held()).map(|own| own.holder());
+    let own = known.own.as_ref().filter(|own| own.is_leader()).map(|own| own.lease().holder());
     let name = serde_json::json!({ "name": own.or(known.watched.as_deref()).unwrap_or_default() });
     let (status, body) = match path {
-        "/leader" if own.is_none() => (StatusCode::SERVICE_UNAVAILABLE, name),
-        "/leader" | "/" => (StatusCode::OK, name),
-        _ => (StatusCode::NOT_FOUND, serde_json::json!({ "error": "the paths are / and /leader" })),
+        // Most load balancers check `/` unless they are told otherwise.
+        "/leader" | "/" if own.is_none() => (StatusCode::SERVICE_UNAVAILABLE, name),
+        "/leader" | "/" | "/livez" => (StatusCode::OK, name),
+        _ => (StatusCode::NOT_FOUND, serde_json::json!({ "error": "the paths are /, /leader and /livez" })),
     };
     let mut response = Response::new(format!("{body}\n"));
     *response.status_mut() = status;

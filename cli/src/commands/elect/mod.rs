@@ -12,18 +12,23 @@ mod duties;
 mod fitness;
 mod listen;
 
-use std::{pin::Pin, sync::Arc};
+use std::{
+    future::pending,
+    pin::{Pin, pin},
+};
 
 use rustix::process::Signal;
 use serde::Serialize;
-use tenure_client::{Client, ElectionBuilder, Error, LeaderElection, LeaderState, LeaderWatch, Lease, StopCause};
-use tokio::time::{Duration, Sleep, sleep};
+use tenure_client::{
+    Client, ElectionBuilder, Error, HoldResult, LeaderElection, LeaderState, LeaderWatch, RunError, Term,
+};
+use tokio::{
+    sync::{Notify, mpsc, oneshot},
+    time::{Duration, Sleep, sleep},
+};
 
 pub(crate) use self::check::supervisor;
-use self::{
-    duties::{Duties, DutyArgs},
-    fitness::Fitness,
-};
+use self::duties::{Duties, DutyArgs};
 use crate::{
     base::{
         clock,
@@ -90,8 +95,11 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
     let mut builder = args.rank.election(client.election(&args.name).namespace(namespace).duration(args.duration));
     builder = set(builder, args.holder.as_deref(), ElectionBuilder::holder);
     builder = set(builder, args.data.as_deref(), ElectionBuilder::data);
-    let election = builder.build()?;
-    let place = format!("{namespace}/{}", args.name);
+    let mut signals = Signals::listen(&[Signal::INT, Signal::TERM, Signal::HUP])?;
+    let (mut duties, election) = tokio::select! {
+        _ = signals.next() => return Ok(()),
+        prepared = Duties::prepare(&args.duties, builder, args.duration) => prepared?,
+    };
     let mut shown = Shown {
         printer,
         table: printer.table(HEADERS).streaming(),
@@ -101,132 +109,136 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
         held_last: None,
         last: None,
     };
-    let mut signals = Signals::listen(&[Signal::INT, Signal::TERM, Signal::HUP])?;
-    let mut duties = tokio::select! {
-        _ = signals.next() => return Ok(()),
-        duties = Duties::prepare(&args.duties, &election, args.duration) => duties?,
-    };
-    let fitness = duties.fitness.clone();
+    let place = format!("{namespace}/{}", args.name);
     if !args.observe {
         note(&format!("campaigning for {place} as {}", election.holder()));
     }
-    let mut watching = Watching { election: &election, observation: None, returned: None, is_unknown: false };
-    let mut leadership: Option<Arc<Lease>> = None;
-    let mut doubt: Option<Pin<Box<Sleep>>> = None;
-    let result = {
-        let campaign = campaign(&election, &fitness, args.observe, None);
-        tokio::pin!(campaign);
-        loop {
-            let led = end_of(leadership.as_deref(), &fitness);
-            let doubted = async {
-                match &mut doubt {
-                    Some(doubt) => doubt.await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                biased;
-                _ = signals.next() => break Ok(()),
-                failed = shown.lines.failed() => break Err(failed),
-                (reason, lasts) = led => {
-                    if let Err(failed) = duties.end() {
-                        break Err(failed);
-                    }
-                    note(&format!("this process is no longer the leader: {reason}"));
-                    shown.lost();
-                    campaign.set(self::campaign(&election, &fitness, false, leadership.take().filter(|_| lasts)));
-                }
-                failed = duties.keep() => break Err(failed),
-                elected = &mut campaign, if leadership.is_none() => match elected {
-                    Ok(elected) => {
-                        shown.elected(elected.token());
-                        leadership = Some(duties.begin(elected));
-                    }
-                    Err(error) => break Err(error.into()),
-                },
-                change = watching.next() => match change {
-                    Ok(leader) => {
-                        // If this process was declared dead, the watch shows the successor before a renewal fails.
-                        if let (Some(own), Some(leader)) = (&leadership, &leader)
-                            && leader.token > own.token()
-                            && let Err(failed) = duties.end()
-                        {
-                            break Err(failed);
-                        }
-                        let is_same_hold = leader.as_ref().map(|it| it.token) == shown.last.as_ref().map(|it| it.token);
-                        // Nobody else can have a random name, so a row that is withheld then is never due.
-                        let is_due = !shown.change(leader) && args.holder.is_some();
-                        let running = doubt.take().filter(|_| is_same_hold);
-                        doubt = is_due.then(|| running.unwrap_or_else(|| Box::pin(sleep(CLAIM_TIMEOUT))));
-                    }
-                    Err(error) => break Err(error.into()),
-                },
-                () = doubted => {
-                    doubt = None;
-                    shown.namesake();
-                }
-            }
-        }
-    };
-    let resigned = async {
-        if let Some(leadership) = leadership {
-            duties.end()?;
-            let has_failed = result.as_ref().is_err_and(|failed| failed.code() != 0);
-            let cause = if has_failed { StopCause::Failed("error".into()) } else { StopCause::Shutdown };
-            leadership.set_stop_cause(cause);
-            // This hands the lease to the next candidate.
-            leadership.release().await?;
-            note(&format!("resigned from {place}"));
-        }
-        Ok::<_, Failed>(())
-    }
-    .await;
+    let result = take_part(&election, &args, &place, &mut duties, &mut shown, &mut signals).await;
     duties.close().await;
-    resigned?;
     shown.lines.end().await;
     result
 }
 
-/// Waits until a leadership must end, and for ever if there is none. Returns the reason, and whether its hold lasts.
-async fn end_of(leadership: Option<&Lease>, fitness: &Fitness) -> (String, bool) {
-    let Some(leadership) = leadership else { return std::future::pending().await };
-    let reason = tokio::select! {
-        biased;
-        reason = leadership.lost() => reason,
-        () = leadership.yield_requested() => {
-            return ("it was asked to yield, and has stepped down; it campaigns again".to_owned(), true);
-        }
-        () = fitness.must_step_down() => {
-            leadership.set_stop_cause(StopCause::Unhealthy);
-            return ("it steps down until it is eligible to lead again".to_owned(), true);
-        }
-    };
-    let (why, last_error) = split_loss(&reason);
-    (format!("{why}; it campaigns again{last_error}"), reason.awaits_release())
+/// A term of this process. Its work returns when this is dropped, and the SDK then releases the lease.
+struct Leadership {
+    term: Term,
+    _work: oneshot::Sender<()>,
 }
 
-/// Resigns the leadership that has yielded or was revoked, if there is one, and waits until this process leads.
-async fn campaign(
+/// Follows the election until a signal or an error, and then resigns. The SDK campaigns and supervises the terms.
+async fn take_part(
     election: &LeaderElection,
-    fitness: &Fitness,
-    observe: bool,
-    yielded: Option<Arc<Lease>>,
-) -> Result<Lease, Error> {
-    if let Some(leadership) = yielded
-        && let Err(error) = leadership.release().await
-    {
-        note(&format!("the lease could not be released, and will expire: {error}"));
-    }
-    if observe {
-        return std::future::pending().await;
-    }
-    loop {
-        fitness.may_campaign(true).await;
+    args: &ElectArgs,
+    place: &str,
+    duties: &mut Duties,
+    shown: &mut Shown,
+    signals: &mut Signals,
+) -> Result<(), Failed> {
+    let (shutdown, fitness) = (Notify::new(), duties.fitness.clone());
+    let (elected, mut terms) = mpsc::channel(1);
+    let work = |term: Term| {
+        let (elected, fitness) = (elected.clone(), fitness.clone());
+        async move {
+            // The SDK may not have seen the newest verdict yet.
+            tokio::select! {
+                biased;
+                () = term.cancelled() => return Ok(()),
+                () = fitness.until_fit() => {}
+            }
+            let (work, ended) = oneshot::channel();
+            if elected.send(Leadership { term, _work: work }).await.is_ok() {
+                let _ = ended.await;
+            }
+            Ok(())
+        }
+    };
+    // An early return drops this, which leaves the lease to expire.
+    let mut running = pin!(async {
+        if args.observe {
+            shutdown.notified().await;
+            return Ok(());
+        }
+        election.run_until(shutdown.notified(), work).await
+    });
+    let mut watching = Watching { election, observation: None, returned: None, is_unknown: false };
+    let mut leadership: Option<Leadership> = None;
+    let mut doubt: Option<Pin<Box<Sleep>>> = None;
+    let result = loop {
+        let doubted = async {
+            match &mut doubt {
+                Some(doubt) => doubt.await,
+                None => pending().await,
+            }
+        };
         tokio::select! {
             biased;
-            () = fitness.may_campaign(false) => {}
-            elected = election.acquire_unsupervised() => return elected,
+            _ = signals.next() => break Ok(()),
+            failed = shown.lines.failed() => break Err(failed),
+            reason = end_of(leadership.as_ref()) => {
+                duties.end()?;
+                note(&format!("this process is no longer the leader: {reason}"));
+                shown.lost();
+                leadership = None;
+            }
+            failed = duties.keep() => break Err(failed),
+            ended = &mut running => return duties.end().and(ended.map_err(failure)),
+            Some(begun) = terms.recv(), if leadership.is_none() => {
+                shown.elected(begun.term.token());
+                duties.begin(begun.term.clone());
+                leadership = Some(begun);
+            }
+            change = watching.next() => match change {
+                Ok(leader) => {
+                    // If this process was declared dead, the watch shows the successor before a renewal fails.
+                    if leadership.as_ref().zip(leader.as_ref()).is_some_and(|(own, it)| it.token > own.term.token()) {
+                        duties.end()?;
+                    }
+                    let is_same_hold = leader.as_ref().map(|it| it.token) == shown.last.as_ref().map(|it| it.token);
+                    // Nobody else can have a random name, so a row that is withheld then is never due.
+                    let is_due = !shown.change(leader) && args.holder.is_some();
+                    let running = doubt.take().filter(|_| is_same_hold);
+                    doubt = is_due.then(|| running.unwrap_or_else(|| Box::pin(sleep(CLAIM_TIMEOUT))));
+                }
+                Err(error) => break Err(error.into()),
+            },
+            () = doubted => {
+                doubt = None;
+                shown.namesake();
+            }
         }
+    };
+    duties.end()?;
+    shutdown.notify_one();
+    if let Some(own) = leadership.as_ref().filter(|_| result.as_ref().is_err_and(|failed| failed.code() != 0)) {
+        own.term.lease().set_result(HoldResult::failure(0, "error"));
+    }
+    let has_led = leadership.take().is_some();
+    drop(terms);
+    running.await.map_err(failure)?;
+    if has_led {
+        election.status().last_error.map_or(Ok(()), Err)?;
+        note(&format!("resigned from {place}"));
+    }
+    result
+}
+
+fn failure(error: RunError) -> Failed {
+    match error {
+        RunError::Campaign(error) => error.into(),
+        error => Failed::Refused(error.to_string()),
+    }
+}
+
+/// Waits until a term must end, and for ever if there is none. Returns the reason.
+async fn end_of(leadership: Option<&Leadership>) -> String {
+    let Some(Leadership { term, .. }) = leadership else { return pending().await };
+    term.cancelled().await;
+    match term.lease().lost_reason().as_ref().map(split_loss) {
+        Some((why, last_error)) => format!("{why}; it campaigns again{last_error}"),
+        None if term.lease().yield_in().is_some() => {
+            "it was asked to yield, and has stepped down; it campaigns again".to_owned()
+        }
+        None => "it steps down until it is eligible to lead again".to_owned(),
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{
         text::{parse_duration, parse_pair, parse_retention},
     },
     commands::terms::{RankArgs, ShareArgs},
-    supervise::rules::Rules,
+    supervise::rules::{LeftoverArgs, Rules},
 };
 
 #[derive(clap::Args, Debug)]
@@ -39,9 +39,8 @@ pub(crate) struct ExecArgs {
     /// [default: never]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) kill_after: Option<Duration>,
-    /// Hold the lease until the command's background processes have also exited
-    #[arg(long)]
-    pub(crate) wait_for_all: bool,
+    #[command(flatten)]
+    leftovers: LeftoverArgs,
     /// Take over from a holder with the same name, which invalidates its token and stops its command
     #[arg(long, requires = "holder")]
     pub(crate) reclaim: bool,
@@ -71,7 +70,7 @@ pub(crate) struct ExecArgs {
 
 impl ExecArgs {
     pub(crate) fn rules(&self) -> Rules {
-        let Self { duration, stop_before, quiet, kill_after, wait_for_all, .. } = *self;
-        Rules { kill_after, wait_for_all, ..Rules::new(duration, stop_before, quiet) }
+        let Self { duration, stop_before, quiet, kill_after, leftovers, .. } = *self;
+        Rules { kill_after, leftovers: leftovers.into(), ..Rules::new(duration, stop_before, quiet) }
     }
 }

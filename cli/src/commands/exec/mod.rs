@@ -26,7 +26,7 @@ use crate::{
         text::{short, wire},
     },
     commands::{
-        hold::{Asked, awaits_release, denied},
+        hold::{Asked, denied},
         terms::set,
     },
     output::sharing::holders,
@@ -38,7 +38,7 @@ use crate::{
     },
     supervise::{
         attend::{Attendant, Ended},
-        leases::{Leases, described, place_of},
+        leases::{Leases, described, is_loss, place_of},
         results,
         waiting::{HANDLED, LATE_RELEASE_TIMEOUT, MAX_SLEEP},
         watchdog::Watched,
@@ -87,7 +87,9 @@ pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inher
     };
     let mut attendant = Attendant::new(&leases, &place, args.rules(), child);
     let ended = attendant.run(client, &mut signals).await;
-    attendant.result().iter().for_each(|result| leases.set_result(result));
+    // Many programs exit with 0 when a signal stops them halfway.
+    let result = attendant.result().filter(|result| result.failed || !attendant.is_interrupted());
+    result.iter().for_each(|result| leases.set_result(result));
     drop(attendant);
     let status = match ended {
         Ended::Held(status) => status,
@@ -101,11 +103,22 @@ pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inher
     let left =
         || args.min_hold.map_or(Duration::ZERO, |hold| hold.saturating_sub(clock::readings().elapsed_max(begun)));
     let hold = left();
-    if let Err(failed) = let_go(client, leases, left, &mut signals).await {
-        let ((why, hints), wanted) = (failed.lines(), if hold.is_zero() { "released" } else { "held on" });
-        note_with(&format!("the command has exited, but {place} could not be {wanted}: {why}"), &hints);
+    let code = exit_code(status);
+    match let_go(client, leases, left, &mut signals).await {
+        Ok(()) => {}
+        Err(Failed::Client(error)) if is_loss(&error) => {
+            let why = format!(
+                "the command has exited with code {code}, but {place} is lost, so another holder may have run at the \
+                 same time: {error}"
+            );
+            return Err(Failed::Refused(why).with_code(exec_code::LOST));
+        }
+        Err(failed) => {
+            let ((why, hints), wanted) = (failed.lines(), if hold.is_zero() { "released" } else { "held on" });
+            note_with(&format!("the command has exited, but {place} could not be {wanted}: {why}"), &hints);
+        }
     }
-    match exit_code(status) {
+    match code {
         0 => Ok(()),
         code => Err(Failed::Reported(code)),
     }
@@ -271,14 +284,19 @@ async fn let_go(
 ) -> Result<(), Failed> {
     let left = || if leases.yielding().is_some() { Duration::ZERO } else { left() };
     let hold = left();
-    if hold > leases.remaining() {
-        let item = |token| RenewItem { token, duration: Some(wire(hold)), ..RenewItem::default() };
+    if !hold.is_zero() {
+        // This renewal also shows whether the leases have lasted for as long as the command.
+        let is_last = hold > leases.remaining();
+        let item = |token| RenewItem { token, duration: is_last.then(|| wire(hold)), ..RenewItem::default() };
         match client.raw().renew(leases.tokens().into_iter().map(item).collect()).await {
-            Ok(answer) => return after_last_renewal(&leases, answer).await,
-            Err(error) => note(&format!(
+            // The release tells whether a lease was lost.
+            Ok(answer) if !answer.results.iter().all(goes_on) => return Ok(leases.release().await?),
+            Ok(_) if is_last => return Ok(()),
+            Err(error) if is_last => note(&format!(
                 "this process keeps renewing for another {}, because a single long renewal failed: {error}",
                 short(hold)
             )),
+            Ok(_) | Err(_) => {}
         }
     }
     loop {
@@ -300,21 +318,7 @@ async fn let_go(
     }
 }
 
-/// Judges the answer to the renewal for `--min-hold`. No process would be left to follow a request to yield.
-async fn after_last_renewal(leases: &Leases, answer: v1::RenewResponse) -> Result<(), Failed> {
-    let mut held = Ok(());
-    for result in answer.results {
-        match result.result {
-            Some(Renewal::Renewed(renewed)) if renewed.yield_in.is_none() => {}
-            Some(Renewal::Renewed(_)) => return Ok(leases.release().await?),
-            Some(Renewal::Lost(lost)) if awaits_release(&lost) => {
-                return Ok(leases.release().await?);
-            }
-            Some(Renewal::Lost(v1::Lost { holder, .. })) if !holder.is_empty() => {
-                held = Err(Failed::Refused(format!("{holder} holds it now")));
-            }
-            Some(Renewal::Lost(_)) | None => held = Err(Failed::Refused("it was no longer held".into())),
-        }
-    }
-    held
+/// Tells whether a lease may be kept for `--min-hold`. No process might be left to follow a request to yield.
+fn goes_on(result: &v1::RenewResult) -> bool {
+    matches!(&result.result, Some(Renewal::Renewed(it)) if it.yield_in.is_none())
 }

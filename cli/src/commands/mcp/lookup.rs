@@ -103,7 +103,13 @@ impl Session {
             if answer["held"] == false {
                 return Ok(answer);
             }
-            while !watch.next().await?.iter().any(frees) {}
+            loop {
+                match watch.next().await {
+                    Ok(events) if events.iter().any(frees) => break,
+                    Err(error) if !error.is_retryable() => return Err(error.into()),
+                    Ok(_) | Err(_) => {}
+                }
+            }
         }
     }
 

@@ -25,7 +25,8 @@ use crate::process::signals::ENDING;
 /// INT, for example.
 const TERM_DELAY: Duration = Duration::from_secs(2);
 /// The time that processes have to follow a command that ended by itself, before they count as left in the background.
-const FOLLOW_TIME: Duration = Duration::from_millis(100);
+/// A filter of its output, as in `exec > >(gzip)`, needs it to write the rest.
+const FOLLOW_TIME: Duration = Duration::from_secs(1);
 /// A stopped process handles TERM only after it is continued.
 const TERMINATE: [Action; 2] = [Action::Send(Signal::TERM), Action::Send(Signal::CONT)];
 
@@ -90,6 +91,10 @@ enum Stop {
     NotBegun,
     /// A lease was lost, or a signal from elsewhere has ended the command.
     Forced {
+        since: Readings,
+    },
+    /// The command has ended by itself, and has left processes. No later request or timer counts as cutting it short.
+    Cleanup {
         since: Readings,
     },
     /// A signal to this process, a yield or a timer has asked for it. `signal` and `at` are those of the first request.
@@ -239,7 +244,14 @@ impl Policy {
         self.on_exit(now, ExitStatus::from_raw(Signal::KILL.as_raw()));
     }
 
-    /// Sends TERM to the processes that are left of a command that was made to end.
+    /// Begins to stop the background processes of a command that has ended by itself.
+    pub(super) fn on_cleanup(&mut self, now: Readings) {
+        if !self.is_stopping() {
+            self.stop = Stop::Cleanup { since: now };
+        }
+    }
+
+    /// Sends TERM to the processes that are left of a command that was made to end, or is being cleaned up.
     pub(super) fn on_leftovers(&mut self, now: Readings) -> Vec<Action> {
         let is_lost = self.is_lost();
         let Command::Exited { at, is_group_terminated, .. } = &mut self.command else {
@@ -247,10 +259,10 @@ impl Policy {
             return Vec::new();
         };
         let group_needs_term = match self.stop {
-            // The command has ended by itself, and may have left them on purpose.
+            // The command has ended by itself, and they may be about to follow it.
             Stop::NotBegun => return Vec::new(),
             // A loss has signalled the whole group. A signal from elsewhere may have reached the command alone.
-            Stop::Forced { .. } => !is_lost,
+            Stop::Forced { .. } | Stop::Cleanup { .. } => !is_lost,
             // The group has had its TERM.
             Stop::Requested { signal: Signal::TERM, .. } => false,
             // The group may ignore the other signal.
@@ -324,7 +336,7 @@ impl Policy {
     }
 
     fn terminate(&mut self, now: Readings) -> Vec<Action> {
-        if matches!(self.stop, Stop::Requested { signal: Signal::TERM, .. }) {
+        if matches!(self.stop, Stop::Requested { signal: Signal::TERM, .. } | Stop::Cleanup { .. }) {
             // A second TERM could cut the cleanup short.
             return Vec::new();
         }
@@ -337,7 +349,7 @@ impl Policy {
             Stop::NotBegun => self.stop = Stop::Requested { since: now, signal, at: now },
             Stop::Forced { since } => self.stop = Stop::Requested { since, signal, at: now },
             // Another request must not postpone KILL.
-            Stop::Requested { .. } => {}
+            Stop::Requested { .. } | Stop::Cleanup { .. } => {}
         }
     }
 
@@ -374,23 +386,10 @@ impl Policy {
     }
 
     fn until_kill_after(&self, now: Readings) -> Option<Duration> {
-        self.until_kill_after_request(now).into_iter().chain(self.until_kill_after_shutdown(now)).min()
-    }
-
-    fn until_kill_after_request(&self, now: Readings) -> Option<Duration> {
         let Stop::Requested { at, .. } = self.stop else { return None };
         // A command that has timed out must end even without `--kill-after`.
         let default = self.rules.timeout.filter(|_| self.has_timed_out()).map(|(_, grace)| grace);
         Some(time_left(now, at, self.rules.kill_after.or(default)?))
-    }
-
-    fn until_kill_after_shutdown(&self, now: Readings) -> Option<Duration> {
-        let limit = self.rules.kill_after?;
-        if self.rules.drain_first {
-            // The limit then counts only from the signal to the command.
-            return None;
-        }
-        Some(time_left(now, self.draining_since()?, limit))
     }
 
     fn until_cleanup_ends(&self, now: Readings) -> Option<Duration> {
@@ -404,8 +403,8 @@ impl Policy {
     }
 
     fn until_timeout(&self, now: Readings) -> Option<Duration> {
-        if self.is_lost() {
-            // The loss has cut the run short, so it must not count as timed out.
+        if self.is_lost() || self.is_cleaning_up() {
+            // The run was cut short or has ended, so it must not count as timed out.
             return None;
         }
         let Timeout::Counting { since } = self.timeout else { return None };
@@ -414,8 +413,8 @@ impl Policy {
     }
 
     fn until_drain_ends(&self, now: Readings) -> Option<Duration> {
-        if self.is_lost() {
-            // The loss has signalled the command.
+        if self.is_lost() || self.is_cleaning_up() {
+            // The processes have been signalled.
             return None;
         }
         if self.was_asked_to_end() {
@@ -449,7 +448,7 @@ impl Policy {
     }
 
     pub(super) fn was_left_to_finish(&self) -> bool {
-        self.draining_since().is_some() && !self.is_stopping()
+        self.draining_since().is_some() && (!self.is_stopping() || self.is_cleaning_up())
     }
 
     pub(super) fn was_asked_to_end(&self) -> bool {
@@ -485,6 +484,10 @@ impl Policy {
         }
     }
 
+    fn is_cleaning_up(&self) -> bool {
+        matches!(self.stop, Stop::Cleanup { .. })
+    }
+
     fn may_abandon_survivors(&self) -> bool {
         matches!(self.lease, LeaseState::Lost(Loss { is_final: true, .. })) && self.survivors == Survivors::Named
     }
@@ -497,7 +500,7 @@ impl Policy {
     fn stopping_since(&self) -> Option<Readings> {
         match self.stop {
             Stop::NotBegun => None,
-            Stop::Forced { since } | Stop::Requested { since, .. } => Some(since),
+            Stop::Forced { since } | Stop::Cleanup { since } | Stop::Requested { since, .. } => Some(since),
         }
     }
 

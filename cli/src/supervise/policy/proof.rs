@@ -106,12 +106,9 @@ impl World {
 
     /// Follows "Runner shutdown" in docs/reference/jobs.md.
     fn kill_due(&self) -> u64 {
-        let Rules { kill_after, drain_first, timeout, .. } = self.rules;
+        let Rules { kill_after, timeout, .. } = self.rules;
         let mut due = Earliest(self.history.expiry.0.saturating_sub(millis(self.rules.kill_before())));
         due.set(after(self.history.request.0, kill_after));
-        if !drain_first {
-            due.set(after(self.history.drain.0, kill_after));
-        }
         if kill_after.is_none() && self.history.timeout.is_set() {
             due.set(after(self.history.request.0, timeout.map(|(_, grace)| grace)));
         }
@@ -256,7 +253,6 @@ fn run(seed: u64) {
         kill_after: limit(),
         timeout: limit().zip(limit()),
         finish_within: limit(),
-        drain_first: limit().is_some(),
         ..Rules::new(ms(duration), Some(ms(stop_before)), false)
     };
     let policy = Policy::new(rules, at(0));

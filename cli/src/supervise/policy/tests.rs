@@ -79,9 +79,9 @@ fn yield_sends_one_term_although_a_timeout_and_a_loss_follow() {
 }
 
 #[test]
-fn kill_after_includes_the_drain_unless_that_comes_first() {
-    for (kill_after, drain_first, killed_at) in [(300, true, 1_300), (5_000, true, 6_000), (5_000, false, 5_000)] {
-        let rules = Rules { finish_within: Some(ms(1_000)), kill_after: Some(ms(kill_after)), drain_first, ..rules() };
+fn kill_after_begins_when_the_drain_ends() {
+    for (kill_after, killed_at) in [(300, 1_300), (5_000, 6_000)] {
+        let rules = Rules { finish_within: Some(ms(1_000)), kill_after: Some(ms(kill_after)), ..rules() };
         let mut policy = Policy::new(rules, at(0));
         assert_eq!(signal(&mut policy, 0, Signal::TERM), [AnnounceDrain(ms(1_000))]);
         assert_eq!(policy.on_tick(at(999)), []);
@@ -114,12 +114,26 @@ fn leftovers_of_an_interrupted_command_get_one_term_and_then_kill() {
 }
 
 #[test]
-fn leftovers_of_a_command_that_ended_by_itself_are_left_alone() {
+fn cleanup_stops_leftovers_and_cuts_no_run_short() {
+    let limits = Rules { timeout: Some((ms(500), ms(1))), finish_within: Some(ms(500)), ..rules() };
+    let mut policy = Policy::new(limits, at(0));
+    signal(&mut policy, 0, Signal::TERM);
+    policy.on_exit(at(0), ExitStatus::default());
+    policy.on_cleanup(at(100));
+    assert_eq!(policy.on_leftovers(at(100)), [TerminateRest, Send(Signal::TERM)]);
+    assert_eq!(policy.on_tick(at(600)), []);
+    assert_eq!(signal(&mut policy, 700, Signal::INT), [Send(Signal::INT)]);
+    assert!(policy.was_left_to_finish() && !policy.was_asked_to_end() && !policy.has_timed_out());
+    assert_killed_at(&mut policy, 10_100);
+}
+
+#[test]
+fn leftovers_of_a_command_that_ended_by_itself_have_time_to_follow_it() {
     let mut policy = Policy::new(rules(), at(0));
     policy.on_exit(at(0), ExitStatus::default());
-    assert_eq!(policy.on_leftovers(at(99)), []);
-    assert!(!policy.are_leftovers_in_background(at(99)));
-    assert!(policy.are_leftovers_in_background(at(100)));
+    assert_eq!(policy.on_leftovers(at(999)), []);
+    assert!(!policy.are_leftovers_in_background(at(999)));
+    assert!(policy.are_leftovers_in_background(at(1_000)));
 }
 
 #[test]

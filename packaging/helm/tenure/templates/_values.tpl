@@ -73,10 +73,10 @@ Returns the values as YAML, with defaults, real booleans and derived facts. Fail
 {{- end }}
 
 {{/*
-Returns a warning for each unknown key. It is no error, because values files that worked must keep working.
+Returns a line for each value that would have no effect.
 Templates cannot read values.schema.json, so the keys are listed here.
 */}}
-{{- define "tenure.warnings" -}}
+{{- define "tenure.unusedValues" -}}
 {{- $sections := dict
   "image" "repository tag pullPolicy pullSecrets"
   "security" "cluster generate users extraNames mode existingSecret memberTlsSecrets adminSecret adminTlsSecret insecure"
@@ -99,12 +99,12 @@ Templates cannot read values.schema.json, so the keys are listed here.
 {{- if not (has $inner (splitList " " (get $sections $key))) }}
 {{- $_ := set $unknown (print $key "." $inner) $innerValue }}
 {{- else if and (has $inner (list "podMonitor" "alerts")) (kindIs "map" $innerValue) }}
-WARNING: the value "{{ $key }}.{{ $inner }}" has no effect, because it must be true or false.
+The value "{{ $key }}.{{ $inner }}" must be true or false.
 {{- end }}
 {{- end }}
 {{- else if hasKey $sections $key }}
 {{- if $value }}
-WARNING: the value {{ toJson $key }} has no effect, because it must be a map with these keys: {{ get $sections $key }}.
+The value {{ toJson $key }} must be a map with these keys: {{ get $sections $key }}.
 {{- end }}
 {{- else if not (has $key $others) }}
 {{- $_ := set $unknown $key $value }}
@@ -115,7 +115,7 @@ WARNING: the value {{ toJson $key }} has no effect, because it must be a map wit
   "storage.storageClass" "storage.className" "storage.storageClassName" "storage.className"
 }}
 {{- range $key, $value := $unknown }}
-WARNING: the value {{ toJson $key }} is unknown and has no effect.
+The value {{ toJson $key }} is unknown: remove it.
 {{- with get $meant $key }} Did you mean {{ . }}={{ toJson $value }}?{{ end }}
 {{- end }}
 {{- end }}

@@ -1,5 +1,4 @@
-{{- /* `helm template` prints no notes, so the warnings are repeated here. */ -}}
-{{- include "tenure.warnings" . | replace "\n" "\n# " }}
+{{- with include "tenure.unusedValues" . }}{{ fail . }}{{ end -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -6,6 +6,7 @@ use serde_json::Value;
 use tenure_tests::{
     Cluster, Tool, api, clock,
     faketime::{Faketime, Jumps},
+    v1,
 };
 
 use crate::{
@@ -72,7 +73,7 @@ async fn thousand_missed_runs_do_not_stop_the_schedule() -> anyhow::Result<()> {
     stop(all).await?;
     for (line, earliest, catches_up) in [
         ("last --catch-up last", now - 1, true),
-        ("none", now, false),
+        ("none --catch-up none", now, false),
         ("within --catch-up all --start-within 20s", now - 20, true),
     ] {
         let runner = runner(&cluster, "* * * * * *", line, "", None)?;
@@ -80,6 +81,21 @@ async fn thousand_missed_runs_do_not_stop_the_schedule() -> anyhow::Result<()> {
         ensure!(made[0] >= earliest, "{line} at {now}: {made:?}");
         runner.signal(Signal::TERM)?;
         ensure!(runner.ended().await?.exited(0)?.err.contains("catching up") == catches_up, "{line}");
+    }
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn restarted_runner_starts_a_run_that_is_at_most_five_minutes_late() -> anyhow::Result<()> {
+    let cluster = Cluster::one("cli-cron-recent").await?;
+    for (name, late, is_started) in [("recent", 240, true), ("old", 360, false)] {
+        let due = (clock::wall_seconds() - late) / 60 * 60 + 60 * i64::from(is_started);
+        cluster.api().run(name, "earlier", due - DAY).await?;
+        let runner = runner(&cluster, &format!("{} {} * * *", due / 60 % 60, due / 3600 % 24), name, "", None)?;
+        runner.says(if is_started { "is completed" } else { "The next runs are" }).await?;
+        let next = |lease: &v1::Lease| lease.job.as_ref()?.next.as_ref()?.due_time.map(|time| time.seconds);
+        becomes(&cluster, name, "past its run", |lease| next(lease) == Some(due + DAY)).await?;
+        ensure!(stop(runner).await? == Vec::from_iter(is_started.then_some(due)), "{name}");
     }
     cluster.passed()
 }

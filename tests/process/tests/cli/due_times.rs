@@ -151,7 +151,7 @@ async fn runner_outlasts_a_group_of_its_name() -> anyhow::Result<()> {
 async fn command_gets_term_before_kill_after_and_is_repeated_if_it_stops_halfway() -> anyhow::Result<()> {
     let (cluster, (schedule, due)) = (Cluster::one("cli-due-halfway").await?, daily());
     leave_job(&cluster, &schedule, due).await?;
-    let line = "job --catch-up all --repeat-interrupted --drain 10m --kill-after 1m -q";
+    let line = "job --catch-up all --drain 100ms --kill-after 1m -q";
     let script = "[ -e again ] && exit; trap 'echo saved; exit 0' TERM; echo ready; sleep 120 & wait";
     let first = runner(&cluster, &schedule, line, script, None)?;
     first.line("its start", |line| (line == "ready").then_some(())).await?;
@@ -166,41 +166,26 @@ async fn command_gets_term_before_kill_after_and_is_repeated_if_it_stops_halfway
 }
 
 #[tokio::test]
-async fn short_kill_after_skips_the_drain_time_unless_drain_first_is_set() -> anyhow::Result<()> {
+async fn kill_after_begins_when_the_drain_time_ends() -> anyhow::Result<()> {
     let cluster = Cluster::one("cli-due-drain").await?;
     let finishes = "echo ready; sleep 3; echo finished";
     let hangs = "trap 'echo term' TERM; echo ready; while :; do sleep 1; done";
-    let saves = "trap 'echo saved; exit' TERM; echo ready; sleep 600 & wait";
-    for (line, script, expected) in [
-        ("default --drain 10m --kill-after 1m", saves, "saved"),
-        ("equal --overlap replace --drain 10m --kill-after 10m", saves, "saved"),
-        ("finishes --drain-first --overlap replace --drain 10m --kill-after 100ms", finishes, "finished"),
-        ("hangs --drain-first --drain 2s --kill-after 2s", hangs, "term"),
-    ] {
+    let saves = "trap 'sleep 3; echo saved; exit' TERM; echo ready; sleep 600 & wait";
+    let cases = [
+        ("finishes --overlap replace --drain 10m --kill-after 100ms", finishes, "finished"),
+        ("hangs --drain 2s --kill-after 2s", hangs, "term"),
+        ("saves --drain 6s --kill-after 6100ms", saves, "saved"),
+    ];
+    let cases = cases.map(async |(line, script, expected)| {
         let schedule = format!("{} * * * * *", (clock::wall_seconds() + 5) % 60);
         let runner = runner(&cluster, &schedule, line, script, None)?;
         runner.line("its start", |line| (line == "ready").then_some(())).await?;
         runner.signal(Signal::TERM)?;
         let ended = runner.ended().await?.exited(0)?;
         ensure!(ended.out.contains(expected), "{line}: {ended:?}");
-        ensure!(ended.err.contains("add --drain-first") != line.contains("--drain-first"), "{line}: {ended:?}");
-    }
-    cluster.passed()
-}
-
-#[tokio::test]
-async fn long_kill_after_includes_the_drain_time_unless_drain_first_is_set() -> anyhow::Result<()> {
-    let cluster = Cluster::one("cli-due-kill-after").await?;
-    // The cleanup ends 9 s after the signal to the runner. KILL is due after 6.1 s, or 12.1 s with the flag.
-    let script = "trap 'sleep 3; echo saved; exit' TERM; echo ready; sleep 600 & wait";
-    for (job, saves) in [("default", false), ("first --drain-first", true)] {
-        let schedule = format!("{} * * * * *", (clock::wall_seconds() + 5) % 60);
-        let runner = runner(&cluster, &schedule, &format!("{job} --drain 6s --kill-after 6100ms"), script, None)?;
-        runner.line("its start", |line| (line == "ready").then_some(())).await?;
-        runner.signal(Signal::TERM)?;
-        let ended = runner.ended().await?.exited(0)?;
-        ensure!(ended.out.contains("saved") == saves, "{job}: {ended:?}");
-    }
+        Ok(())
+    });
+    futures::future::try_join_all(cases).await?;
     cluster.passed()
 }
 

@@ -288,10 +288,11 @@ async fn what_was_there_before_exec_and_what_a_command_leaves_on_purpose_are_lef
     tool.ended().await?.exited(143)?;
     kill_process(before, Signal::KILL).context("what was there before was stopped as well")?;
 
-    let ended = script(&cluster, "exec $0 exec job -- sh -c 'sleep 1000 >/dev/null 2>&1 & echo left $!'")?
-        .ended()
-        .await?
-        .exited(0)?;
+    let ended =
+        script(&cluster, "exec $0 exec job --keep-daemons -- sh -c 'sleep 1000 >/dev/null 2>&1 & echo left $!'")?
+            .ended()
+            .await?
+            .exited(0)?;
     let left = ended
         .out
         .trim()

@@ -13,7 +13,7 @@ use tenure_tests::{
 };
 use tokio::process::Command;
 
-use crate::exec::at_a_terminal;
+use crate::exec::{at_a_terminal, becomes};
 
 const WITHOUT_CAP_KILL: &str = "setpriv --bounding-set=-kill --inh-caps=-kill";
 use crate::exec::{gone, has_ended};
@@ -134,6 +134,7 @@ async fn work_that_outlives_its_lease_is_named_and_not_said_to_be_killed() -> an
         let (tool, work) = exec(&cluster, wrapper, &format!("{name} {DURATION}"), &script).await?;
         Tool::start(&cluster, &["revoke", name])?.ended().await?.exited(0)?;
         tool.says(&work.named()).await?;
+        becomes(&cluster, name, "past its deadline", |lease| lease.state() != State::Held).await?;
         // The command ends with its work, or leaves when it is told to.
         let (_work, last_words) = if name == "deeper" {
             tool.signal(Signal::TERM)?;
@@ -264,12 +265,37 @@ async fn timed_work_of_a_stopped_holder_ends_with_its_lease_and_not_before() -> 
 }
 
 #[tokio::test]
-async fn work_that_a_command_leaves_behind_is_named_and_holds_the_lease_if_wanted() -> anyhow::Result<()> {
+async fn loss_that_only_the_release_reveals_is_no_success() -> anyhow::Result<()> {
+    let cluster = Cluster::one("exec-unseen-loss").await?;
+    for flags in ["", "--min-hold 10m", "--min-hold 2h"] {
+        let (mut tool, _work) =
+            exec(&cluster, "", &format!("job --duration 1h {flags}"), "echo work $$; read go").await?;
+        crate::sharing::tenure(&cluster, "revoke job --holder-is-dead", 0).await?;
+        tool.type_in("\n").await?;
+        let ended = tool.ended().await?.exited(122)?;
+        ensure!(ended.err.contains("exited with code 0, but default/job is lost"), "{flags}: {ended:?}");
+    }
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn work_that_a_command_leaves_behind_is_stopped_unless_a_flag_keeps_or_awaits_it() -> anyhow::Result<()> {
     let cluster = Cluster::one("exec-background").await?;
     let script = "sleep 100 >/dev/null 2>&1 & echo work $!; exit 7";
     let (tool, work) = exec(&cluster, "", "job", script).await?;
     let ended = tool.ended().await?.exited(7)?;
-    ensure!(ended.err.contains(&work.named()) && work.state().is_some(), "{ended:?}");
+    ensure!(ended.err.contains(&work.named()) && work.state().is_none(), "{ended:?}");
+
+    let daemon = "setsid sleep 100 >/dev/null 2>&1 & echo work $!";
+    for (args, is_kept) in [("exec job", false), ("exec job --keep-daemons", true), ("cron c '@every 1s'", false)] {
+        let (tool, work) = start(&cluster, "", args, daemon).await?;
+        if args.starts_with("cron") {
+            tool.says("is completed").await?;
+            tool.signal(Signal::TERM)?;
+        }
+        tool.ended().await?.exited(0)?;
+        ensure!(work.state().is_some() == is_kept, "{args}");
+    }
 
     let (tool, work) = exec(&cluster, "", &format!("job {DURATION} --wait-for-all"), script).await?;
     tool.says(&work.named()).await?;

@@ -38,7 +38,7 @@ const PRESENT: Build = Build { cluster_version: 11, plans_during_requests: true 
 fn random_flags(rng: &mut SmallRng) -> Flags {
     let at_most_once = rng.random_bool(0.25);
     Flags {
-        catch_up: *[CatchUp::None, CatchUp::Last, CatchUp::All].choose(rng).unwrap(),
+        catch_up: *[CatchUp::None, CatchUp::Recent, CatchUp::Last, CatchUp::All].choose(rng).unwrap(),
         overlap: *[Overlap::Wait, Overlap::Skip, Overlap::Replace].choose(rng).unwrap(),
         at_most_once,
         start_within: rng.random_bool(0.4).then(|| Duration::from_secs(rng.random_range(2..30))),
