@@ -195,7 +195,9 @@ pub(in crate::api) async fn delete(
     let lease = lease_name(command.key.as_ref());
     let change = Change::once(CommandKind::Delete(command), request_id);
     match ended_by_others(service.change(&by, change, timeout).await, &lease)? {
-        OutcomeKind::Deleted(lease) => Ok(v1::DeleteResponse { header: service.header(), lease: Some(lease) }),
+        OutcomeKind::Deleted(lease) => {
+            Ok(v1::DeleteResponse { header: service.header_showing(Some(&lease)), lease: Some(lease) })
+        }
         _ => Err(status::unknown_answer()),
     }
 }
