@@ -292,6 +292,14 @@ tests:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{alertname="TenureAuditIncomplete",job="tenure-faulty"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_audit_failing{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_audit_failing{job="tenure-sound"}', values: 0x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureAuditIncomplete",job="tenure-faulty"}', value: 1 }]
   # All replicas stop answering after 10 minutes, and come back after 20.
   - interval: 1m
     input_series:

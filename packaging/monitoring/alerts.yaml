@@ -219,11 +219,11 @@ groups:
         annotations:
           summary: The replicas have different policies. Give all of them the same file.
       - alert: TenureAuditIncomplete
-        expr: increase(tenure_audit_lost_total[15m]) > 0
+        expr: increase(tenure_audit_lost_total[15m]) > 0 or tenure_audit_failing > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: Audit log records are being lost. Check that its path is writable, and its disk fast enough.
+          summary: The audit log fails, so changes are rejected or records lost. Check its path and its disk.
   # These alerts are for those who own jobs and shards. Only ready replicas count, because every job looks overdue to
   # one that is cut off. The second line of each is for trouble beyond the 100 leases that have series of their own.
   # Prometheus renames the label `namespace` to `exported_namespace` if the target has one too, as in Kubernetes.

@@ -22,9 +22,9 @@ pub use run::fuzzing;
 // The programs of this package and the simulation need these.
 #[doc(hidden)]
 pub use {
-    api::access::{TOKEN_PREFIX, explain_policy},
+    api::access::{BUILT_IN_POLICY, TOKEN_PREFIX, explain_policy},
     base::{clock, descriptors, log_level, log_queue},
-    ports::net,
+    ports::{net, tls::time_and_number_of_list},
     recovery::check,
     replica::applied::ApplyObserver,
     run::{

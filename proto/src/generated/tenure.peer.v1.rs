@@ -1616,7 +1616,7 @@ pub struct HelloResponse {
 /// Asks for a FileReport.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckFilesRequest {}
-/// The state of the files that a replica reads at its start.
+/// The state of the files that a replica reads at its start, and of its scheduled backups.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FileReport {
     /// One explanation for each changed file that the replica has rejected.
@@ -1625,6 +1625,12 @@ pub struct FileReport {
     /// The reason why the replica should not be restarted; empty if there is none.
     #[prost(string, tag = "2")]
     pub restart_problem: ::prost::alloc::string::String,
+    /// The seconds since the newest scheduled backup that the replica knows of.
+    #[prost(uint64, optional, tag = "3")]
+    pub backup_age_seconds: ::core::option::Option<u64>,
+    /// The reason why the replica's last scheduled backup failed; empty if it did not, or if the replica takes none.
+    #[prost(string, tag = "4")]
+    pub backup_failure: ::prost::alloc::string::String,
 }
 /// Asks for another log level.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

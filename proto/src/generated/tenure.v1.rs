@@ -3914,6 +3914,9 @@ pub struct MemberHealth {
     /// it has now. Empty if there is none.
     #[prost(string, tag = "8")]
     pub restart_problem: ::prost::alloc::string::String,
+    /// A human-readable explanation for each security file that the member has rejected. It uses the previous contents.
+    #[prost(string, repeated, tag = "9")]
+    pub rejected_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The limits that apply on all replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3983,8 +3986,8 @@ pub struct StatusResponse {
     /// Raft leader or it did not respond in time.
     #[prost(bool, tag = "14")]
     pub progress_known: bool,
-    /// The digest of the policy that the responding replica enforces; empty if it has no policy. Different digests mean
-    /// different policies.
+    /// The digest of the policy that the responding replica enforces, or "built-in"; empty if it authenticates no clients.
+    /// Different digests mean different policies.
     #[prost(string, tag = "15")]
     pub policy_digest: ::prost::alloc::string::String,
     /// The latest cluster version that all members support. Calls that require a later version are rejected. The value is
@@ -3998,7 +4001,7 @@ pub struct StatusResponse {
     #[prost(message, optional, tag = "18")]
     pub max_round_trip: ::core::option::Option<::prost_types::Duration>,
     /// Conditions that do not make a member unhealthy but would cause lease loss after the next failure or restart, with
-    /// suggested fixes. They include rejected files. Set only with include_health.
+    /// suggested fixes. They include rejected files and failing backups. Set only with include_health.
     #[prost(string, repeated, tag = "19")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Human-readable descriptions of the multi-step operations that the responding replica knows to be in progress:
@@ -4009,6 +4012,9 @@ pub struct StatusResponse {
     /// recovery, a quarantine of this length outlasts every hold of this cluster.
     #[prost(message, optional, tag = "21")]
     pub longest_duration: ::core::option::Option<::prost_types::Duration>,
+    /// The age of the newest scheduled backup. Set only with include_health, and if a member knows of such a backup.
+    #[prost(message, optional, tag = "22")]
+    pub backup_age: ::core::option::Option<::prost_types::Duration>,
 }
 /// Bootstraps a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -31,8 +31,7 @@ pub struct JwtIssuer {
     /// The claim that names the user's groups, or the path to it with dots. Default `groups`.
     #[serde(default = "default_groups_claim")]
     pub groups: String,
-    /// The text before the names of its users and groups, which tells them from those of others. Default: none.
-    #[serde(default)]
+    /// The text before the names of its users and groups, which tells them from those of others.
     pub prefix: String,
 }
 
@@ -56,9 +55,8 @@ pub(super) struct IssuerSection {
     /// The claim that contains the user's groups. Default: "groups".
     #[serde(default = "default_groups_claim")]
     groups: String,
-    /// The prefix added to user and group names from this issuer.
-    #[serde(default)]
-    prefix: String,
+    /// The prefix added to user and group names from this issuer, such as "sso:". Required.
+    prefix: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -173,6 +171,13 @@ impl IssuerSection {
             }
             Audiences::Several(audiences) => audiences,
         };
+        let Some(prefix) = &self.prefix else {
+            return refuse(
+                "prefix",
+                "must be set, as in prefix = \"sso:\", so that an account named admin at the issuer is not your \
+                 user:admin; the policy then names it user:sso:admin",
+            );
+        };
         let issuer = |audience: &String| JwtIssuer {
             issuer: self.issuer.clone(),
             audience: audience.clone(),
@@ -181,7 +186,7 @@ impl IssuerSection {
             jwks_token_file: self.jwks_token_file.clone(),
             user: self.user.clone(),
             groups: self.groups.clone(),
-            prefix: self.prefix.clone(),
+            prefix: prefix.clone(),
         };
         Ok(audiences.iter().map(issuer).collect())
     }
@@ -231,20 +236,22 @@ mod tests {
     fn mistake_in_a_section_is_named_with_its_place() {
         let parse = |lines: &str| {
             let section = "[security]\ncluster = \"prod\"\ncert = \"c\"\nkey = \"k\"\nca = \"a\"\ncrl = \"r\"";
-            let issuer = "[[security.client.jwt]]\nissuer = \"i\"\naudience = \"tenure\"";
+            let issuer = "client.policy = 'p'\n[[security.client.jwt]]\nissuer = \"i\"\naudience = \"tenure\"";
             let text =
                 format!("node_id = 1\ndata_dir = \"d\"\n{section}\n{issuer}\n{lines}\n[security.http]\ncrl = \"own\"");
             Settings::parse(&text, Path::new("x.toml")).map(|settings| settings.config.security)
         };
-        let security = parse("jwks = \"https://i/keys\"\njwks_ca = \"a\"\njwks_token_file = \"t\"").expect("correct");
+        let correct = "jwks = 'https://i/keys'\njwks_ca = 'a'\njwks_token_file = 't'\nprefix = 'i:'";
+        let security = parse(correct).expect("correct");
         let lists = [security.peer, security.client.and_then(|client| client.tls), security.http];
         let lists = lists.map(|port| port.and_then(|port| port.crl).expect("each port has a list"));
         assert_eq!(lists, ["r", "r", "own"].map(PathBuf::from));
         for (lines, expected) in [
             (
                 "jwks = \"http://i/keys\"",
-                "x.toml, line 12, `security.client.jwt.jwks`: \"http://i/keys\" must start with",
+                "x.toml, line 13, `security.client.jwt.jwks`: \"http://i/keys\" must start with",
             ),
+            ("jwks = 'f'", "`security.client.jwt.prefix`: must be set"),
             ("jwks = \"f\"\njwks_ca = \"a\"", "`security.client.jwt.jwks_ca`: has no effect"),
             ("jwks = \"http://localhost\"\njwks_ca = \"a\"", "`security.client.jwt.jwks_ca`: has no effect"),
             ("jwks = \"f\"\njwks_token_file = \"t\"", "`security.client.jwt.jwks_token_file`: has no effect"),

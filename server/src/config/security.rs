@@ -40,7 +40,7 @@ pub struct TlsSettings {
     pub key: PathBuf,
     /// The PEM file with the certificates of the authorities that sign for this cluster.
     pub ca: PathBuf,
-    /// The PEM file with revocation lists of these authorities. `None`: no certificate is revoked.
+    /// The PEM file with revocation lists of these authorities. `None`: see [`Self::revocation_file`].
     pub crl: Option<PathBuf>,
 }
 
@@ -48,6 +48,11 @@ impl TlsSettings {
     /// Returns the name of the cluster without the rules for SPIFFE ids.
     pub(crate) fn cluster_name(&self) -> &str {
         spiffe::name(&self.cluster)
+    }
+
+    /// Returns the file of revocation lists. By default, it is beside the CA file, and need not exist.
+    pub(crate) fn revocation_file(&self) -> PathBuf {
+        self.crl.clone().unwrap_or_else(|| self.ca.with_extension("crl"))
     }
 
     /// Returns `member:N` or `user:NAME` by the closest rule for a SPIFFE id, if there is one.
@@ -61,8 +66,11 @@ impl TlsSettings {
 pub struct ClientSecurity {
     /// The certificates of the port. `None`: the listener authenticates its connections, as in simulations.
     pub tls: Option<TlsSettings>,
-    /// The file with roles, grants and quotas. `None`: whoever is authenticated may do everything.
+    /// The file with roles, grants and quotas. `None`: the built-in policy applies.
     pub policy: Option<PathBuf>,
+    /// A certificate whose user has all permissions under the built-in policy. The Helm chart names it in
+    /// `TENURE_ADMIN_CERTIFICATE`, because its image may be that of the previous release, which rejects unknown keys.
+    pub admin_certificate: Option<PathBuf>,
     /// The file with the digests of static tokens.
     pub tokens: Option<PathBuf>,
     /// The issuers whose JSON Web Tokens are accepted.
@@ -86,7 +94,8 @@ pub struct AuditSettings {
     /// Which calls to record: "changes" (changes and rejected calls) or "all". Default: "changes".
     #[serde(default)]
     pub level: AuditLevel,
-    /// What to do when the disk cannot keep up: "drop" discards records, and "refuse" rejects changes. Default: "drop".
+    /// What to do while the file cannot be written: "refuse" rejects changes, and "drop" discards records.
+    /// Default: "refuse".
     #[serde(default)]
     pub on_full: AuditOnFull,
 }
@@ -107,9 +116,9 @@ pub enum AuditLevel {
 #[serde(rename_all = "lowercase")]
 pub enum AuditOnFull {
     /// The call goes on, and the missing records are counted.
-    #[default]
     Drop,
     /// The call is refused before it changes anything. Renewals and releases never are.
+    #[default]
     Refuse,
 }
 
@@ -141,7 +150,7 @@ pub(super) struct SecuritySection {
     key: Option<PathBuf>,
     /// The file of trusted CA certificates.
     ca: Option<PathBuf>,
-    /// The file of certificate revocation lists.
+    /// The file of certificate revocation lists. Default: the `ca` file with the extension `.crl`, if that exists.
     crl: Option<PathBuf>,
     peer: Option<PortSection>,
     client: Option<ClientSection>,
@@ -172,7 +181,7 @@ struct ClientSection {
     key: Option<PathBuf>,
     ca: Option<PathBuf>,
     crl: Option<PathBuf>,
-    /// The policy file, which defines permissions and quotas.
+    /// The policy file, which defines permissions and quotas. Default: the built-in policy.
     policy: Option<PathBuf>,
     /// The file of access token digests.
     tokens: Option<PathBuf>,
@@ -246,10 +255,16 @@ impl SecuritySection {
             Duration::from_secs(60)..=Duration::from_secs(365 * 24 * 3600),
         )?;
         let jwt = section.jwt.iter().map(|issuer| issuer.check(source)).collect::<Result<Vec<_>, _>>()?.concat();
+        if !jwt.is_empty() && section.policy.is_none() {
+            let message = "must be set if there is a section [[security.client.jwt]], because an issuer may have \
+                           accounts that are not yours: write a policy that names your users (docs/security.md)";
+            return Err(source.error_for_file("security.client.policy", message));
+        }
         let has_audit = self.audit.is_some();
         let client = tls.map(|tls| ClientSecurity {
             tls: Some(tls),
             policy: section.policy,
+            admin_certificate: None,
             tokens: section.tokens,
             jwt,
             max_connection_age: age,

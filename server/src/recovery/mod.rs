@@ -4,7 +4,7 @@ pub(crate) mod backup;
 pub mod check;
 pub(crate) mod prepare;
 
-pub use backup::download;
+pub use backup::Source;
 pub use prepare::{Host, Prepared, Survivors, check_backup};
 
 pub use crate::storage::quarantine::{Quarantine, Undecided};

@@ -220,6 +220,9 @@ impl Sockets {
             config.limits.connections.or_else(|| memory::limit().map(ConnectionLimits::for_memory));
         config.operations.console.published_urls =
             crate::config::published_urls(&std::env::var("TENURE_CONSOLE_URLS").unwrap_or_default());
+        if let Some(client) = config.security.client.as_mut().filter(|client| client.admin_certificate.is_none()) {
+            client.admin_certificate = std::env::var_os("TENURE_ADMIN_CERTIFICATE").map(Into::into);
+        }
         if self.kube.is_none() {
             config.advertise.kube.clear();
         }

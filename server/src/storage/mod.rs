@@ -6,4 +6,5 @@ pub(crate) mod identity;
 pub(crate) mod log;
 pub(crate) mod quarantine;
 pub(crate) mod reload;
+pub(crate) mod small_file;
 pub(crate) mod wire;

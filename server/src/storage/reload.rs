@@ -42,8 +42,10 @@ pub(crate) enum Fault {
     KeyMismatch,
     /// A certificate is expired or has the wrong usage, or no trusted CA has signed a certificate or a list.
     Untrusted,
-    /// The file lacks the revocation list of a CA that is still trusted.
+    /// The file lacks revocations of a CA that is still trusted, because its list is older or missing.
     Incomplete,
+    /// The file is in use, but the data directory has no copy of it.
+    NotStored,
 }
 
 impl Fault {
@@ -56,6 +58,7 @@ impl Fault {
             Self::KeyMismatch => "key_mismatch",
             Self::Untrusted => "untrusted",
             Self::Incomplete => "incomplete",
+            Self::NotStored => "not_stored",
         }
     }
 }
@@ -114,6 +117,14 @@ pub(crate) fn read_with<T>(read: fn(&Path) -> io::Result<T>, file: &Path) -> Res
     })
 }
 
+/// Turns the error of a missing file into `None`.
+pub(crate) fn unless_missing<T>(read: Result<T, FileError>) -> Result<Option<T>, FileError> {
+    match read {
+        Err(error) if error.fault == Fault::Missing => Ok(None),
+        read => read.map(Some),
+    }
+}
+
 /// Something that is made from files. Both methods block.
 pub(crate) trait Reloadable: Clone + Send + 'static {
     /// The content of files that are accepted or rejected together.
@@ -166,19 +177,21 @@ impl Reloader {
         let number = self.rejected.followed.fetch_add(1, Ordering::Relaxed);
         let mut parts = Vec::new();
         let mut request = Box::pin(self.requests.notified());
+        // A start accepts some files that a reload reports, so the first read comes at once.
+        let mut is_requested = true;
         loop {
+            let reloaded = target.clone();
+            // Long revocation lists and policies take some time, so this runs beside Raft.
+            let reloading = run_blocking(&*self.disk, move || reload(&reloaded, parts, is_requested));
+            parts = reloading.await.unwrap_or_default();
+            let errors = parts.iter().filter_map(|part| part.error.clone()).collect();
+            self.rejected.errors.lock().insert(number, errors);
             target.warn();
-            let is_requested = tokio::time::timeout(RELOAD_INTERVAL, &mut request).await.is_ok();
+            is_requested = tokio::time::timeout(RELOAD_INTERVAL, &mut request).await.is_ok();
             if is_requested {
                 // From here on, a request that comes while the files are being read is not lost.
                 request.set(self.requests.notified());
             }
-            let target = target.clone();
-            // Long revocation lists and policies take some time, so this runs beside Raft.
-            let reloading = run_blocking(&*self.disk, move || reload(&target, parts, is_requested));
-            parts = reloading.await.unwrap_or_default();
-            let errors = parts.iter().filter_map(|part| part.error.clone()).collect();
-            self.rejected.errors.lock().insert(number, errors);
         }
     }
 }

@@ -33,7 +33,8 @@ use crate::{
 fn client_security() -> ClientSecurity {
     ClientSecurity {
         tls: None,
-        policy: None,
+        policy: Some(concat!(env!("CARGO_MANIFEST_DIR"), "/policy.toml").into()),
+        admin_certificate: None,
         tokens: None,
         jwt: Vec::new(),
         max_connection_age: DEFAULT_MAX_CONNECTION_AGE,

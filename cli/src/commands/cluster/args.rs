@@ -15,7 +15,7 @@ pub(crate) enum Cluster {
         #[arg(long)]
         table_only: bool,
     },
-    /// Show each member's health, with the cause and start of any problem; exit with 1 if any is unhealthy
+    /// Show each member's health and the last backup; exit with 1 if a member is unhealthy or has rejected a file
     #[command(after_help = "Example:\n  tenure cluster health")]
     Health,
     /// Bootstrap a new cluster from empty or restored replicas; run it once, after starting all of them

@@ -60,6 +60,15 @@ impl Report {
         Some(format!("node {} is not safe to restart: {}", member.node_id, health.restart_problem))
     }
 
+    /// Returns a sentence if a member uses old security files. It still serves, so it counts as healthy.
+    fn file_problem(&self) -> Option<String> {
+        let (member, _) = self.members.iter().find(|(_, health)| !health.rejected_files.is_empty())?;
+        Some(format!(
+            "node {} has rejected a security file, and may admit clients that you have removed",
+            member.node_id
+        ))
+    }
+
     /// Returns advice if a measured round trip is too long for the timing of the replicas.
     fn timing_advice(&self) -> Option<String> {
         let longest = self.members.iter().filter_map(|(_, health)| duration(health.round_trip.as_ref())).max()?;
@@ -95,6 +104,7 @@ impl Report {
                 "problem": problem,
                 "failureTolerance": self.failure_tolerance(),
                 "warnings": self.status.warnings,
+                "backupAge": duration(self.status.backup_age.as_ref()).map(json_duration),
                 "clusterVersion": self.status.cluster_version,
                 "members": self.members.iter().map(member_document).collect::<Value>(),
             }))?;
@@ -118,6 +128,7 @@ fn member_document((member, health): &(Member, MemberHealth)) -> Value {
         "neededVersion": health.needed_version,
         "wouldBootstrap": health.would_bootstrap,
         "restartProblem": health.restart_problem,
+        "rejectedFiles": health.rejected_files,
     })
 }
 
@@ -144,9 +155,13 @@ pub(super) async fn health(client: &Client, printer: Printer) -> Result<(), Fail
         Some(voters) => format!("The cluster survives the failure of {voters} of its healthy voters."),
     };
     let warnings: String = report.status.warnings.iter().map(|it| format!("Warning: {}.\n", shown(it))).collect();
-    let notes: String = [report.bootstrap_note(), report.timing_advice()].into_iter().flatten().collect();
-    let text = format!("{table}\n{warnings}{notes}{verdict}\n");
-    report.answer(printer, &text, report.problem())
+    let age = duration(report.status.backup_age.as_ref());
+    let backup = age.map(|age| format!("The last good backup is {} old.\n", short(age)));
+    let notes: String = [report.bootstrap_note(), report.timing_advice(), backup].into_iter().flatten().collect();
+    let error =
+        report.file_problem().map(|problem| format!("Error: {problem}. Correct the file.\n")).unwrap_or_default();
+    let text = format!("{table}\n{warnings}{notes}{verdict}\n{error}");
+    report.answer(printer, &text, report.problem().or_else(|| report.file_problem()))
 }
 
 pub(super) async fn upgrade(client: &Client, printer: Printer) -> Result<(), Failed> {

@@ -115,11 +115,11 @@ impl Audit {
         let file = AuditFile::open(&path).with_context(|| format!("cannot write the audit log to {name}"))?;
         let (lines, received) = sync_channel(MAX_WAITING);
         let progress = Arc::new(Progress::default());
+        let AuditSettings { level, on_full, .. } = *settings;
         thread::Builder::new().name("audit".to_owned()).spawn({
             let progress = Arc::clone(&progress);
-            move || write(file, &received, &progress)
+            move || write(file, &received, &progress, on_full)
         })?;
-        let AuditSettings { level, on_full, .. } = *settings;
         let log = LogThrottle::default();
         Ok(Self(Arc::new(Shared { node_id, clock, level, on_full, lines, progress, log })))
     }
@@ -167,30 +167,44 @@ impl Audit {
         if self.0.lines.try_send(Message::Flush(done)).is_ok() {
             let _ = written.recv_timeout(CLOSE_TIMEOUT);
         }
+        let records = self.0.progress.waiting.load(Ordering::Relaxed);
+        if records > 0 {
+            tracing::error!(records, "the replica is stopping with records that the audit log has not taken");
+        }
     }
 }
 
 /// Writes lines until every sender is gone. The thread must not end at an error, which may pass.
-fn write(mut file: AuditFile, lines: &Receiver<Message>, progress: &Progress) {
-    loop {
-        let result = match lines.recv_timeout(CHECK_INTERVAL) {
-            Ok(Message::Line(line)) => {
-                let written = file.append(&line);
-                progress.waiting.fetch_sub(1, Ordering::Relaxed);
-                progress.lost.fetch_add(u64::from(written.is_err()), Ordering::Relaxed);
-                written
-            }
-            Ok(Message::Flush(done)) => {
-                let _ = done.send(());
-                continue;
-            }
-            // This finds a failure before a change needs the file, and ends the rejections when the failure has passed.
-            Err(RecvTimeoutError::Timeout) => file.prepare(),
-            Err(RecvTimeoutError::Disconnected) => return,
+fn write(mut file: AuditFile, lines: &Receiver<Message>, progress: &Arc<Progress>, on_full: AuditOnFull) {
+    let mut attempt = |line: Option<&str>| {
+        let result = match line {
+            Some(line) => file.append(line),
+            None => file.prepare(),
         };
         let was_failing = progress.is_failing.swap(result.is_err(), Ordering::Relaxed);
-        if let Some(error) = result.err().filter(|_| !was_failing) {
-            tracing::error!(file = %file.path().display(), %error, "cannot write the audit log: records are lost");
+        if let Some(error) = result.as_ref().err().filter(|_| !was_failing) {
+            let effect = if on_full == AuditOnFull::Refuse { "changes are rejected" } else { "records are lost" };
+            tracing::error!(file = %file.path().display(), %error, "cannot write the audit log: {effect}");
+        }
+        result.is_ok()
+    };
+    loop {
+        match lines.recv_timeout(CHECK_INTERVAL) {
+            Ok(Message::Line(line)) => {
+                // The change of this line has been made, so the line waits for the disk while the replica runs.
+                while !attempt(Some(&line)) {
+                    if on_full == AuditOnFull::Drop || Arc::strong_count(progress) == 1 {
+                        progress.lost.fetch_add(1, Ordering::Relaxed);
+                        break;
+                    }
+                    thread::park_timeout(CHECK_INTERVAL);
+                }
+                progress.waiting.fetch_sub(1, Ordering::Relaxed);
+            }
+            Ok(Message::Flush(done)) => drop(done.send(())),
+            // This finds a failure before a change needs the file, and ends the rejections when the failure has passed.
+            Err(RecvTimeoutError::Timeout) => drop(attempt(None)),
+            Err(RecvTimeoutError::Disconnected) => return,
         }
     }
 }
@@ -233,12 +247,15 @@ mod tests {
     }
 
     #[test]
-    fn path_that_cannot_be_opened_rejects_changes_and_counts_records_until_it_can() {
+    fn path_that_cannot_be_opened_rejects_changes_and_keeps_records_until_it_can() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (logs, moved) = (dir.path().join("logs"), dir.path().join("moved"));
         std::fs::create_dir(&logs).expect("a directory");
-        let settings =
-            AuditSettings { file: logs.join("audit.json"), level: AuditLevel::Changes, on_full: AuditOnFull::Refuse };
+        let settings = AuditSettings {
+            file: logs.join("audit.json"),
+            level: AuditLevel::Changes,
+            on_full: AuditOnFull::default(),
+        };
         let audit = Audit::open(&settings, 2, SystemClock::shared()).expect("a file");
         let becomes = |refusing| {
             (0..3_000).any(|_| {
@@ -251,6 +268,7 @@ mod tests {
         audit.record(&Record::default());
         audit.flush();
         std::fs::create_dir(&logs).expect("a directory");
-        assert!(becomes(false) && audit.lost() == 1);
+        assert!(becomes(false) && audit.lost() == 0);
+        assert_eq!(std::fs::read_to_string(&settings.file).expect("written").lines().count(), 1);
     }
 }

@@ -92,6 +92,7 @@ pub(super) fn check_writable(path: &Path) -> anyhow::Result<()> {
     let allowed = match fs::metadata(path) {
         Ok(found) if found.is_dir() => Err(rustix::io::Errno::ISDIR),
         Ok(_) => access(path, Access::WRITE_OK),
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Err(rustix::io::Errno::NOTDIR),
         Err(_) => access(dir, Access::WRITE_OK | Access::EXEC_OK),
     };
     allowed.map_err(io::Error::from).with_context(|| format!("cannot write the audit log to {}", path.display()))

@@ -5,7 +5,8 @@ use std::{path::Path, sync::Arc};
 use super::{Access, jwt::Issuers, key_sets::KeySets, policy::Policy, tokens::Tokens};
 use crate::{
     config::{ClientSecurity, KeySetSource},
-    storage::reload::{Fault, FileError, InFile as _, Reloadable, read_with},
+    ports::{certificate_owner::CertificateOwner, tls::pem},
+    storage::reload::{FileError, InFile as _, Reloadable, read_with, unless_missing},
 };
 
 /// The contents of the files, with what they mean.
@@ -21,7 +22,9 @@ pub(super) struct Loaded {
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Files {
     policy: Option<Arc<str>>,
-    /// `None`: no tokens file is configured, or it has not existed since the replica started.
+    /// The user of the admin certificate.
+    admin: Option<Arc<str>>,
+    /// `None`: there is no tokens file.
     pub(super) tokens: Option<Arc<str>>,
     /// The key sets of the issuers. `None`: it has not been fetched yet.
     pub(super) key_sets: Vec<Option<Arc<str>>>,
@@ -38,37 +41,46 @@ impl std::fmt::Debug for Files {
 #[derive(PartialEq)]
 pub(crate) enum Part {
     Policy(Arc<str>),
+    Admin(Option<Arc<str>>),
     Tokens(Option<Arc<str>>),
     /// The key set of the issuer with this index.
     KeySet(usize, Arc<str>),
 }
 
-/// Reads each file. Where certificates admit clients, the tokens file may be missing until it has been read once. That
-/// admits nobody, whereas a missing policy would allow everything.
-fn read_parts(settings: &ClientSecurity, has_tokens: bool) -> Vec<Result<Part, FileError>> {
+/// Reads each file. A missing tokens file or admin certificate admits nobody, so it is no error.
+fn read_parts(settings: &ClientSecurity) -> Vec<Result<Part, FileError>> {
     let read = |file: &Path| read_with(tenure_text::file::read, file).map(Arc::from);
-    let policy = settings.policy.iter().map(|file| read(file).map(Part::Policy));
-    let tokens = settings.tokens.iter().map(|file| match read(file) {
-        Err(error) if error.fault == Fault::Missing && settings.tls.is_some() && !has_tokens => Ok(Part::Tokens(None)),
-        text => text.map(Some).map(Part::Tokens),
-    });
+    let policy = match &settings.policy {
+        Some(file) => read(file).map(Part::Policy),
+        None => read_admin(settings).map(Part::Admin),
+    };
+    let tokens = settings.tokens.iter().map(|file| unless_missing(read(file)).map(Part::Tokens));
     let key_sets = settings.jwt.iter().enumerate().filter_map(|(index, issuer)| {
         let KeySetSource::File(file) = &issuer.jwks else { return None };
         Some(read(file).map(|text| Part::KeySet(index, text)))
     });
-    policy.chain(tokens).chain(key_sets).collect()
+    [policy].into_iter().chain(tokens).chain(key_sets).collect()
+}
+
+/// Returns the user of the admin certificate, if there is one.
+fn read_admin(settings: &ClientSecurity) -> Result<Option<Arc<str>>, FileError> {
+    let (Some(file), Some(tls)) = (&settings.admin_certificate, &settings.tls) else { return Ok(None) };
+    let bytes = unless_missing(read_with(tenure_text::file::bytes, file))?.unwrap_or_default();
+    // A certificate that names no user cannot call, so its own calls report the mistake.
+    let owner = pem::certificates(&bytes, file).ok().and_then(|chain| CertificateOwner::of(&chain[0], tls).ok());
+    Ok(if let Some(CertificateOwner::User(user)) = owner { Some(Arc::from(&*user)) } else { None })
 }
 
 impl Files {
-    /// Reads all files. `has_tokens` is true if the replica has read a tokens file before.
-    pub(super) fn read(settings: &ClientSecurity, has_tokens: bool) -> Result<Self, FileError> {
-        let none = Self { policy: None, tokens: None, key_sets: vec![None; settings.jwt.len()] };
-        read_parts(settings, has_tokens).into_iter().try_fold(none, |files, part| Ok(files.with(&part?)))
+    pub(super) fn read(settings: &ClientSecurity) -> Result<Self, FileError> {
+        let none = Self { policy: None, admin: None, tokens: None, key_sets: vec![None; settings.jwt.len()] };
+        read_parts(settings).into_iter().try_fold(none, |files, part| Ok(files.with(&part?)))
     }
 
     fn with(mut self, part: &Part) -> Self {
         match part {
             Part::Policy(text) => self.policy = Some(Arc::clone(text)),
+            Part::Admin(user) => self.admin.clone_from(user),
             Part::Tokens(text) => self.tokens.clone_from(text),
             Part::KeySet(index, text) => self.key_sets[*index] = Some(Arc::clone(text)),
         }
@@ -86,7 +98,7 @@ impl Files {
     pub(super) fn load(self, settings: &ClientSecurity) -> Result<Loaded, FileError> {
         let policy = match (&settings.policy, &self.policy) {
             (Some(file), Some(text)) => Policy::parse(text, file).in_file(file)?,
-            _ => Policy::everything(),
+            _ => Policy::built_in(self.admin.as_deref()),
         };
         let tokens = match (&settings.tokens, &self.tokens) {
             (Some(file), Some(text)) => Tokens::parse(text, file).in_file(file)?,
@@ -108,6 +120,7 @@ impl Access {
             loaded.issuers.warn_of_useless_key_sets();
             tracing::info!(policy = loaded.policy.digest, "reloaded the client access files");
             self.0.current.send_replace(Arc::new(loaded));
+            self.warn_of_missing_tokens_file();
         }
         Ok(())
     }
@@ -117,7 +130,7 @@ impl Reloadable for Access {
     type Part = Part;
 
     fn read(&self) -> Vec<Result<Part, FileError>> {
-        read_parts(&self.0.settings, self.loaded().files.tokens.is_some())
+        read_parts(&self.0.settings)
     }
 
     fn apply(&self, part: &Part) -> Result<(), FileError> {

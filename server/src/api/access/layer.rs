@@ -134,6 +134,9 @@ impl Access {
         if let Entry::Needs(verb) = entry {
             let need = Need { verb, namespace: None, name: None, holder: None };
             permissions.check(&need)?;
+            if verb.is_change() {
+                permissions.check_audit()?;
+            }
         }
         Ok(permissions)
     }

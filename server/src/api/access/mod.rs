@@ -54,6 +54,10 @@ use crate::{
     },
 };
 
+/// The summary of `built_in_policy.toml` for operators.
+pub const BUILT_IN_POLICY: &str = "there is no security.client.policy, so the built-in policy applies: it withholds the \
+                                   permissions revoke, members, backup and configure from all users but admin";
+
 /// The time for which a stream goes on after its token has expired, so that the client can begin another one first.
 const EXPIRY_GRACE: Duration = Duration::from_secs(30);
 /// The time between two records of the renewals of a caller.
@@ -141,7 +145,7 @@ impl Access {
         let (of_files, data_dir, now) = (settings.clone(), data_dir.map(Path::to_owned), clock.wall_unix_ms() / 1_000);
         let loading = run_blocking(&**disk, move || {
             let key_sets = KeySets::new(&of_files.jwt, data_dir.as_deref(), now);
-            anyhow::Ok((Files::read(&of_files, false)?.with_fetched(&key_sets).load(&of_files)?, key_sets))
+            anyhow::Ok((Files::read(&of_files)?.with_fetched(&key_sets).load(&of_files)?, key_sets))
         });
         let (loaded, key_sets) = loading.await??;
         let audit = match (settings.audit.clone(), Arc::clone(&clock)) {
@@ -149,14 +153,7 @@ impl Access {
             (None, _) => None,
         };
         if settings.policy.is_none() {
-            tracing::info!("there is no security.client.policy: every authenticated user has all permissions");
-            for issuer in settings.jwt.iter().filter(|issuer| jwt::is_shared_issuer(&issuer.issuer)) {
-                tracing::warn!(
-                    issuer = issuer.issuer,
-                    "every customer of this issuer can get a token, and has all permissions here: set \
-                     security.client.policy"
-                );
-            }
+            tracing::info!("{BUILT_IN_POLICY}");
         }
         loaded.issuers.warn_of_useless_key_sets();
         let (current, _) = watch::channel(Arc::new(loaded));
@@ -190,16 +187,14 @@ impl Access {
     /// # Errors
     /// Returns the first obstacle.
     pub(crate) fn check_restart(settings: &ClientSecurity, present: Option<&Self>) -> anyhow::Result<()> {
-        let has_tokens = present.is_some_and(|access| access.loaded().files.tokens.is_some());
-        Files::read(settings, has_tokens)?.load(settings)?;
+        Files::read(settings)?.load(settings)?;
         if let Some(audit) = &settings.audit {
             audit_file::check_writable(&audit.file)?;
         }
         present.map_or(Ok(()), |access| access.0.key_sets.check_restart(&settings.jwt, access.now()))
     }
 
-    /// Keeps the files and the keys of issuers up to date, and records renewals in the audit. It never returns.
-    pub(crate) async fn follow_files(self, reloader: Reloader) {
+    fn warn_of_missing_tokens_file(&self) {
         if let Some(path) = self.missing_tokens_file() {
             tracing::warn!(
                 file = %path.display(),
@@ -207,6 +202,11 @@ impl Access {
                  correct security.client.tokens"
             );
         }
+    }
+
+    /// Keeps the files and the keys of issuers up to date, and records renewals in the audit. It never returns.
+    pub(crate) async fn follow_files(self, reloader: Reloader) {
+        self.warn_of_missing_tokens_file();
         let fetching = self.0.key_sets.follow(&self.0.network);
         tokio::join!(
             fetching,
@@ -248,9 +248,14 @@ impl Access {
         Arc::clone(&self.0.current.borrow())
     }
 
-    /// Returns the digest of the policy. It is empty if there is none.
+    /// Returns the digest of the policy.
     pub(crate) fn policy_digest(&self) -> String {
         self.loaded().policy.digest.clone()
+    }
+
+    /// Tells whether changes are rejected because the audit log cannot take their records.
+    pub(crate) fn is_audit_failing(&self) -> bool {
+        self.0.audit.as_ref().is_some_and(Audit::must_refuse)
     }
 
     /// Returns the number of records that the audit had no room for.

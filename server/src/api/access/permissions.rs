@@ -8,7 +8,6 @@ use tonic::Status;
 
 use super::{
     Access, Credential, EXPIRY_GRACE, Loaded, Need, Principal, Record, Verb,
-    audit::Audit,
     policy::{Policy, Rights},
     usage::{CallKind, CountedCall, Usage},
 };
@@ -100,7 +99,15 @@ fn decide(principal: &Principal, rights: &Rights, need: &Need<'_>) -> Result<Str
             (Some(namespace), Some(name)) => format!("{namespace}/{name}"),
         };
         let holder = need.holder.map(|holder| format!(" as holder {}", tenure_lease::quoted(holder)));
-        format!("no role of {} allows {} for {what}{}", principal.name, need.verb, holder.unwrap_or_default())
+        let missing =
+            format!("no role of {} allows {} for {what}{}", principal.name, need.verb, holder.unwrap_or_default());
+        if rights.are_built_in {
+            return format!(
+                "{missing}: the built-in policy gives this permission only to user:admin, so act as that user, or set \
+                 security.client.policy"
+            );
+        }
+        missing
     })
 }
 
@@ -118,13 +125,15 @@ pub fn explain_policy(
     holder: Option<&str>,
 ) -> anyhow::Result<Result<String, String>> {
     let settings = crate::config::Settings::load(config)?.config.security.client;
-    let path =
-        settings.context("the configuration has no [security] for clients: everybody has all permissions")?.policy;
-    let path = path.context(
-        "the configuration has no policy (security.client.policy): every authenticated user has all permissions",
-    )?;
-    let text = tenure_text::file::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let policy = Policy::parse(&text, &path)?;
+    let settings =
+        settings.context("the configuration has no [security] for clients: everybody has all permissions")?;
+    let policy = match settings.policy {
+        Some(path) => {
+            let text = tenure_text::file::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+            Policy::parse(&text, &path)?
+        }
+        None => Policy::built_in(None),
+    };
     let [user, groups @ ..] = who else { anyhow::bail!("no user was specified: pass --as user:NAME") };
     anyhow::ensure!(
         user.starts_with("user:") && groups.iter().all(|group| group.starts_with("group:")),
@@ -205,17 +214,9 @@ impl Permissions {
         let Some(caller) = &self.0 else { return Ok(()) };
         let audit = caller.access.0.audit.as_ref();
         let Err(missing) = caller.decide(need) else {
-            let reads = !matches!(
-                need.verb,
-                Verb::Acquire
-                    | Verb::Put
-                    | Verb::Delete
-                    | Verb::Revoke
-                    | Verb::Members
-                    | Verb::Backup
-                    | Verb::Configure
-            );
-            if reads && let Some(audit) = audit.filter(|audit| audit.has_reads()) {
+            if !need.verb.is_change()
+                && let Some(audit) = audit.filter(|audit| audit.has_reads())
+            {
                 audit.record(&caller.record(need));
             }
             return Ok(());
@@ -250,9 +251,9 @@ impl Permissions {
         self.0.as_ref().is_some_and(|caller| caller.access.0.audit.is_some())
     }
 
-    /// Tells whether there is anything that the caller may not do with leases.
+    /// Tells whether a policy file may keep the caller from acquiring a lease.
     pub(crate) fn are_limited(&self) -> bool {
-        self.0.as_ref().is_some_and(|caller| !caller.access.accepts_all() && !caller.rights().has_no_limit())
+        self.0.as_ref().is_some_and(|caller| !caller.access.accepts_all() && !caller.rights.are_built_in)
     }
 
     /// Counts a call against the caller's calls a second, if it was admitted as a renewal and is none.
@@ -272,10 +273,10 @@ impl Permissions {
     /// # Errors
     /// The status with which to refuse the call.
     pub(crate) fn check_audit(&self) -> Result<(), Status> {
-        let audit = self.0.as_ref().and_then(|caller| caller.access.0.audit.as_ref());
-        if audit.is_some_and(Audit::must_refuse) {
-            return Err(reasons::OVERLOADED
-                .status("not applied: this replica cannot write its audit log, which must be complete"));
+        if self.0.as_ref().is_some_and(|caller| caller.access.is_audit_failing()) {
+            return Err(reasons::OVERLOADED.status(
+                "not applied: this replica cannot write its audit log: use another one, and check this one's log",
+            ));
         }
         Ok(())
     }

@@ -25,11 +25,13 @@ use crate::config::{ConfigError, file::Source};
 /// The greatest number of callers whose rights are kept compiled. With more, all are compiled anew.
 const MAX_COMPILED: usize = 100_000;
 
+/// The digest of the built-in policy.
+const BUILT_IN: &str = "built-in";
+
 /// The rules of a policy file.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Policy {
-    /// The beginning of the file's SHA-256, so that operators see which replicas have the same policy. Empty if there
-    /// is no file, and then whoever is authenticated may do everything.
+    /// The beginning of the file's SHA-256, so that operators see which replicas have the same policy, or [`BUILT_IN`].
     pub(crate) digest: String,
     roles: HashMap<String, Arc<Role>>,
     /// The roles of each principal and group, for example `user:alice`, `user:node-*` or `group:nodes`.
@@ -96,8 +98,8 @@ pub(crate) struct Quota {
 /// The rights of one caller under one policy.
 #[derive(Debug, Default)]
 pub(crate) struct Rights {
-    /// True if there is no policy file.
-    everything: bool,
+    /// True if there is no policy file. The caller may then acquire every lease.
+    pub(super) are_built_in: bool,
     cluster: Verbs,
     /// The rules by namespace, and then by name.
     leases: PatternMap<PatternMap<Vec<Allowance>>>,
@@ -136,16 +138,8 @@ impl Quota {
 }
 
 impl Rights {
-    /// Tells whether there is no policy, so that everything is allowed.
-    pub(crate) const fn has_no_limit(&self) -> bool {
-        self.everything
-    }
-
     /// Returns the role that allows something, or `None` if it is not allowed.
     pub(crate) fn allowing<'a>(&'a self, need: &'a Need<'_>) -> Option<&'a str> {
-        if self.everything {
-            return Some("");
-        }
         if need.verb.is_of_cluster() {
             return self.cluster.contains(need.verb).then_some("");
         }
@@ -216,15 +210,15 @@ struct GrantSection {
 }
 
 impl Policy {
-    /// Returns the policy of a replica without a policy file: whoever is authenticated may do everything.
-    pub(crate) fn everything() -> Self {
-        Self {
-            digest: String::new(),
-            roles: HashMap::new(),
-            grants: PatternMap::default(),
-            quotas: Quotas::default(),
-            compiled: Mutex::default(),
+    /// Returns the policy of a replica without a policy file. `admin` names a user who may do everything, as the user
+    /// admin may.
+    pub(crate) fn built_in(admin: Option<&str>) -> Self {
+        let mut policy = Self::parse(include_str!("built_in_policy.toml"), Path::new(BUILT_IN)).expect("it is valid");
+        if let Some(admin) = admin {
+            let grant = Grant { role: Arc::clone(&policy.roles["admin"]), except: Arc::new([]) };
+            policy.grants.entry(Pattern::Name(format!("user:{admin}"))).push(grant);
         }
+        Self { digest: BUILT_IN.to_owned(), ..policy }
     }
 
     /// Reads the text of a policy file. `file` is only named in errors.
@@ -234,8 +228,8 @@ impl Policy {
         if document.role.is_empty() {
             return Err(source.error_for_file("role", "there must be at least one role, or nobody has any permission"));
         }
-        let mut policy = Self::everything();
-        policy.digest = Sha256::digest(text).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let digest = Sha256::digest(text).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let mut policy = Self { digest, ..Self::default() };
         for section in &document.role {
             let name = section.name.get_ref();
             let role = Arc::new(Role { name: name.clone(), rules: rules(&source, section)? });
@@ -289,7 +283,7 @@ impl Policy {
     }
 
     fn compile(&self, principal: &Principal) -> Rights {
-        let mut rights = Rights { everything: self.digest.is_empty(), ..Rights::default() };
+        let mut rights = Rights { are_built_in: self.digest == BUILT_IN, ..Rights::default() };
         let mut verbs_of_cluster = Vec::new();
         let names = || std::iter::once(&principal.name).chain(principal.groups.iter());
         let applies = |grant: &&Grant| !names().any(|name| grant.except.iter().any(|except| except.matches(name)));
@@ -460,6 +454,20 @@ mod tests {
         assert!(may(&root, &Need { namespace: None, ..need(Verb::Revoke, "", None) }));
         assert!(may(&root, &need(Verb::Members, "", None)) && !may(&root, &need(Verb::Metrics, "", None)));
         assert!(!may(&principal("eve", &[]), &need(Verb::Get, "payments", Some("app-1"))));
+    }
+
+    #[test]
+    fn built_in_policy_withholds_four_permissions_from_all_but_administrators() {
+        let policy = Policy::built_in(Some("ops*"));
+        let withheld = |who: Principal| {
+            let rights = policy.rights_of(&who);
+            let verbs = Verb::OF_LEASES.into_iter().chain(Verb::OF_CLUSTER);
+            Vec::from_iter(verbs.filter(|verb| rights.allowing(&need(*verb, "any", Some("lease"))).is_none()))
+        };
+        assert_eq!([withheld(principal("admin", &[])), withheld(principal("ops*", &[]))], [[], []]);
+        for other in [principal("admin2", &[]), principal("ops-1", &[]), principal("a", &["group:admin"])] {
+            assert_eq!(withheld(other), [Verb::Revoke, Verb::Members, Verb::Backup, Verb::Configure]);
+        }
     }
 
     /// With `--nocapture` this also prints the times.

@@ -48,6 +48,12 @@ impl Verb {
         Self::OF_CLUSTER.contains(&self)
     }
 
+    /// Tells whether the audit log always records calls with this verb.
+    pub(super) const fn is_change(self) -> bool {
+        use Verb::{Acquire, Backup, Configure, Delete, Members, Put, Revoke};
+        matches!(self, Acquire | Put | Delete | Revoke | Members | Backup | Configure)
+    }
+
     /// Reads the verb of a request. Returns `None` if it names none.
     pub(crate) fn from_wire(verb: WireVerb) -> Option<Self> {
         Some(match verb {

@@ -87,6 +87,7 @@ fn health(id: u64, reported: Option<&MemberProgress>, survey: &Survey, change: O
         needed_version: answer.needed,
         would_bootstrap: answer.would_bootstrap,
         restart_problem: answer.files.restart_problem,
+        rejected_files: answer.files.rejected,
         ..health
     }
 }
@@ -167,6 +168,7 @@ impl ClusterService for Cluster {
             version: tenure_text::version::reported(),
             progress_known,
             policy_digest: self.0.parts.access.as_ref().map(Access::policy_digest).unwrap_or_default(),
+            backup_age: survey.as_ref().and_then(|(survey, _)| survey.backup_age()?.try_into().ok()),
             cluster_version: survey.and_then(|(survey, _)| survey.cluster_version()).unwrap_or(0),
             limits: Some(v1::ClusterLimits { leases_per_namespace, waiters_per_lease }),
             max_round_trip: self.0.parts.config.raft.max_round_trip().try_into().ok(),

@@ -43,6 +43,7 @@ pub(crate) struct Sources {
     /// The certificates of the ports that have some.
     pub(crate) certificates: Vec<PortTls>,
     pub(crate) access: Option<Access>,
+    pub(crate) has_console: bool,
     pub(crate) rejected_files: RejectedFiles,
     pub(crate) history: Option<History>,
     /// Returns the number of files that the process has open, or `None` if that is not known.
@@ -253,6 +254,8 @@ impl Sources {
             page.by("policy_info", "Always 1; the label has the digest of the policy", "digest", digest);
             let failing = access.failing_key_sets() as u64;
             page.gauge("key_sets_failing", "Number of issuers whose keys the last attempt did not fetch", failing);
+            let help = "1 while changes are rejected because the audit log cannot be written";
+            page.gauge("audit_failing", help, access.is_audit_failing());
             page.counter("audit_lost", "Number of audit records that were dropped", access.audit_lost());
         }
     }

@@ -70,10 +70,11 @@ impl Sources {
         );
     }
 
-    /// Tells whether the reader of the page may list the leases of a namespace.
+    /// Tells whether the reader of the page may list the leases of a namespace. One without credentials sees only the
+    /// names that the console would show.
     pub(super) fn may_list(&self, reader: Option<&Permissions>, namespace: &str) -> bool {
         let need = Need { verb: Verb::List, namespace: Some(namespace), name: None, holder: None };
-        reader.map_or(self.access.is_none(), |reader| reader.allow(&need))
+        reader.map_or(self.access.is_none() && self.has_console, |reader| reader.allow(&need))
     }
 
     /// Names the first leases that the reader may list, and sums up the others under an empty name.

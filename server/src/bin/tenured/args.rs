@@ -47,7 +47,7 @@ pub(crate) enum Command {
         /// Data directory to verify.
         #[arg(long, value_name = "DIR", required_unless_present = "backup")]
         data_dir: Option<PathBuf>,
-        /// Backup file or `s3://BUCKET/KEY` to verify and summarise.
+        /// Backup file or `s3://BUCKET/KEY` to verify and summarise. A folder stands for its newest scheduled backup.
         #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
         backup: Option<PathBuf>,
     },
@@ -75,7 +75,7 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  tenured cert init")]
     Cert(CertCommand),
     /// Create a bearer token for a client that has no certificate.
-    #[command(after_help = "Example:\n  tenured token ci --group builders > ci.token")]
+    #[command(after_help = "Example:\n  tenured token ci --group builders --out ci.token")]
     Token(Token),
     /// Check whether a policy allows an action, and through which role. Exits with 0 if allowed, and 1 if denied.
     #[command(after_help = "Example:\n  tenured check-policy --config tenured.toml --as user:alice get nodes/node-1")]
@@ -143,7 +143,7 @@ pub(crate) struct CertSecrets {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cert {
-    /// Create a CA: a signing key and its certificate.
+    /// Create a CA: a signing key, its certificate and an empty revocation list.
     #[command(after_help = "Example:\n  tenured cert init --dir tenure-ca")]
     Init {
         /// Directory in which to store the CA.
@@ -189,17 +189,26 @@ pub(crate) enum Cert {
     },
     /// Revoke certificates by adding them to the CA's revocation list, DIR/ca.crl.
     ///
-    /// Replicas that set `security.crl` to this list reject the certificates and close connections that use them.
-    /// Without arguments, the command writes the list with no new entries.
-    #[command(after_help = "Example:\n  tenured cert revoke tenure-ca/user-alice.pem")]
-    Revoke {
-        /// CA directory.
-        #[arg(long, value_name = "DIR", default_value = "./tenure-ca")]
-        dir: PathBuf,
-        /// Certificate files, such as tenure-ca/user-alice.pem.
-        #[arg(value_name = "FILE")]
-        certificates: Vec<PathBuf>,
-    },
+    /// The earlier certificates of the same owner are revoked too. Replicas that get the new list reject the
+    /// certificates and close connections that use them. Without arguments, the list gets no new entries.
+    #[command(after_help = "Example:\n  tenured cert revoke --user alice")]
+    Revoke(Revoke),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Revoke {
+    /// CA directory.
+    #[arg(long, value_name = "DIR", default_value = "./tenure-ca")]
+    pub(crate) dir: PathBuf,
+    /// Certificate files, such as tenure-ca/member-1.pem.
+    #[arg(value_name = "FILE")]
+    pub(crate) certificates: Vec<PathBuf>,
+    /// Revoke every certificate that the CA has issued to this user (repeatable).
+    #[arg(long = "user", value_name = "USER")]
+    pub(crate) users: Vec<String>,
+    /// Take back the revocation of exactly the certificates in the files.
+    #[arg(long, requires = "certificates", conflicts_with = "users")]
+    pub(crate) undo: bool,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -219,6 +228,9 @@ pub(crate) struct Token {
     /// Group that the user belongs to (repeatable).
     #[arg(long = "group", value_name = "GROUP")]
     pub(crate) groups: Vec<String>,
+    /// Write the token to this file with mode 0600, instead of printing it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
     /// Token validity in days.
     #[arg(long, value_name = "DAYS", default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(crate) days: u32,
@@ -244,7 +256,7 @@ pub(crate) struct CheckPolicy {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
-    /// Backup file or `s3://BUCKET/KEY`, from `tenure cluster backup` or a scheduled backup.
+    /// Backup file or `s3://BUCKET/KEY`. A folder stands for its newest scheduled backup.
     pub(crate) file: PathBuf,
     /// Data directory to restore into.
     #[arg(long, value_name = "DIR", required_unless_present_any = ["config", "preview"])]

@@ -1,6 +1,6 @@
 //! `tenured cert secrets`: keeps a CA and its certificates in Kubernetes Secrets, and issues those that are missing.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use anyhow::{Context as _, ensure};
 use tenure_text::outln;
@@ -8,7 +8,9 @@ use tenure_text::outln;
 use super::{
     args::{CertSecrets, Signing},
     cert,
+    issued::{self, Issued},
     pod_api::PodApi,
+    revoke,
     secrets::Secret,
 };
 
@@ -81,20 +83,33 @@ impl Secrets {
         }
         // A second CA would cut restarted replicas off from the running ones. So a lost CA is an error, but only when
         // there is something to sign.
+        let (ca, ca_name) = (self.ca.get("ca.pem").zip(self.ca.get("ca.key")), self.ca.name().to_owned());
         let load_ca = || {
-            let (certificate, key) = self.ca.get("ca.pem").zip(self.ca.get("ca.key")).with_context(|| {
-                format!("the CA of the existing certificates is missing: restore the Secret {}", self.ca.name())
+            let (certificate, key) = ca.as_ref().with_context(|| {
+                format!("the CA of the existing certificates is missing: restore the Secret {ca_name}")
             })?;
+            fs::write(dir.path().join("ca.pem"), certificate)?;
             fs::write(dir.path().join("ca.key"), key)?;
             anyhow::Ok(certificate)
         };
+        fs::write(dir.path().join(issued::FILE), self.ca.get(issued::FILE).unwrap_or_default())?;
+        if load_ca().is_ok() {
+            if self.ca.get("ca.crl").is_none() {
+                revoke::List::default().write_next(dir.path())?;
+                self.ca.set("ca.crl", &file("ca.crl")?);
+            }
+            if let Some(list) = self.ca.get("ca.crl").filter(|_| self.members.get("ca.crl").is_none()) {
+                self.members.set("ca.crl", &list);
+            }
+            self.record_users(args, dir.path())?;
+        }
 
         let names = args.names.join(",");
         let has_new_names = self.members.annotation(NAMES) != Some(&names);
         let issued = (1..).take_while(|id| self.members.get(&format!("member-{id}.pem")).is_some()).last().unwrap_or(0);
         let first = if has_new_names { 1 } else { issued + 1 };
         for id in first..=args.members.max(issued) {
-            self.members.set("ca.pem", &load_ca()?);
+            self.members.set("ca.pem", load_ca()?);
             cert::member(&signing, &args.cluster, &args.names, id)?;
             for name in [format!("member-{id}.pem"), format!("member-{id}.key")] {
                 self.members.set(&name, &file(&name)?);
@@ -104,13 +119,28 @@ impl Secrets {
 
         for (user, secret) in args.users.iter().zip(&mut self.users) {
             if secret.get("tls.crt").is_none() {
-                secret.set("ca.crt", &load_ca()?);
+                secret.set("ca.crt", load_ca()?);
                 cert::user(&signing, &args.cluster, user)?;
                 secret.set("tls.crt", &file(&format!("user-{user}.pem"))?);
                 secret.set("tls.key", &file(&format!("user-{user}.key"))?);
             }
         }
+        if ca.is_some() {
+            self.ca.set(issued::FILE, &file(issued::FILE)?);
+        }
         Ok(self)
+    }
+
+    /// Records the certificates of users that are older than the record of the CA in `dir`.
+    fn record_users(&self, args: &CertSecrets, dir: &Path) -> anyhow::Result<()> {
+        let (mut record, file) = (Issued::read(dir)?, dir.join("existing.pem"));
+        for (user, secret) in args.users.iter().zip(&self.users) {
+            fs::write(&file, secret.get("tls.crt").unwrap_or_default())?;
+            for serial in cert::serial_numbers(dir, &file).unwrap_or_default() {
+                record.add(serial, &cert::owner_of_user(&args.cluster, user))?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -139,7 +169,9 @@ mod tests {
         let grown = before.clone().completed(&args(5)).unwrap();
         assert!(before.members.get("member-4.key").is_none() && grown.members.get("member-5.key").is_some());
         assert_eq!(grown.members.get("member-3.pem"), before.members.get("member-3.pem"));
-        assert_eq!((&grown.ca, &grown.users), (&before.ca, &before.users));
+        assert_eq!((grown.ca.get("ca.key"), &grown.users), (before.ca.get("ca.key"), &before.users));
+        assert!(before.members.get("ca.crl").is_some_and(|list| grown.members.get("ca.crl") == Some(list)));
+        assert_eq!(grown.ca.get(issued::FILE).unwrap().lines().count(), 6);
         assert_eq!(grown.clone().completed(&args(3)).unwrap(), grown);
     }
 
@@ -148,7 +180,18 @@ mod tests {
         let before = installed();
         let after = before.clone().completed(&CertSecrets { names: vec!["other".into()], ..args(1) }).unwrap();
         assert_ne!(after.members.get("member-3.pem"), before.members.get("member-3.pem"));
-        assert_eq!((after.ca, after.users), (before.ca, before.users));
+        assert_eq!((after.ca.get("ca.key"), after.users), (before.ca.get("ca.key"), before.users));
+    }
+
+    #[test]
+    fn secrets_without_a_list_or_a_record_get_both() {
+        let mut before = installed();
+        for secret in [&mut before.ca, &mut before.members] {
+            secret.0.data.retain(|key, _| key != "ca.crl" && key != issued::FILE);
+        }
+        let after = before.completed(&args(3)).unwrap();
+        assert!(after.ca.get("ca.crl").is_some_and(|list| after.members.get("ca.crl") == Some(list)));
+        assert!(after.ca.get(issued::FILE).unwrap().ends_with(" user admin of prod\n"));
     }
 
     #[test]

@@ -26,6 +26,7 @@ use super::{
     cert, file_modes,
     kubeconfig::{self, Credentials},
     serve::stop_signal,
+    token,
 };
 
 /// The interval of the check for `--exit-with-parent`. Linux can send a signal instead, but does so as soon as the
@@ -135,9 +136,10 @@ fn make_certificates(dir: &Path, args: &Dev) -> anyhow::Result<Credentials> {
     for k in 0..args.replicas {
         cert::member(&signing, CLUSTER, &[], u64::from(k) + 1)?;
     }
-    let (token, section) = cert::new_token(&Token { user: USER.to_owned(), groups: Vec::new(), days: signing.days })?;
+    let (token, section) =
+        token::new_token(&Token { user: USER.to_owned(), groups: Vec::new(), out: None, days: signing.days })?;
     for (file, text) in [(format!("user-{USER}.token"), token), ("tokens.toml".to_owned(), section)] {
-        std::fs::write(dir.join(&file), text + "\n").with_context(|| format!("cannot write {file}"))?;
+        cert::write(&dir.join(file), &(text + "\n"), cert::PRIVATE)?;
     }
     cert::user(&signing, CLUSTER, USER)?;
     Ok(Credentials {
@@ -159,6 +161,7 @@ fn security(dir: &Path, node_id: u64) -> Security {
     let client = ClientSecurity {
         tls: Some(tls.clone()),
         policy: None,
+        admin_certificate: Some(dir.join(format!("user-{USER}.pem"))),
         tokens: Some(dir.join("tokens.toml")),
         jwt: Vec::new(),
         max_connection_age: DEFAULT_MAX_CONNECTION_AGE,

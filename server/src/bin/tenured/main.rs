@@ -7,14 +7,17 @@ mod cert;
 mod cert_secrets;
 mod dev;
 mod file_modes;
+mod issued;
 mod kubeconfig;
 mod log_lines;
 mod marker;
 mod pod_api;
 mod probe;
 mod restore;
+mod revoke;
 mod secrets;
 mod serve;
+mod token;
 mod unit;
 
 use std::process::ExitCode;
@@ -49,7 +52,7 @@ fn run() -> ExitCode {
         Command::Cert(CertCommand::Files(command)) => cert::run(&command),
         Command::Cert(CertCommand::Secrets(command)) => cert_secrets::run(&command),
         Command::Marker { name, entries } => marker::run(&name, &entries),
-        Command::Token(command) => cert::token(&command),
+        Command::Token(command) => token::run(&command),
         Command::CheckPolicy(command) => return check_policy(&command),
         Command::Dev(dev) => dev::run(&dev),
         Command::Serve(serve) => serve::run(serve),

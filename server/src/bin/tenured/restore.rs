@@ -2,30 +2,42 @@
 
 use std::{path::Path, process::ExitCode};
 
-use tempfile::NamedTempFile;
 use tenure_server::{
     config::Settings,
-    recovery::{self, Host, Survivors},
+    recovery::{self, Host, Source, Survivors},
 };
-use tenure_text::{errln, outln};
+use tenure_text::{errln, escape::shown, outln};
 
 use super::args::{Recover, Restore};
 
 const PREVIEW: &str = "This is a preview: nothing was changed.";
 
+/// Opens a backup, and says which one it is if `file` is a folder.
+fn open(file: &Path) -> anyhow::Result<Source> {
+    let source = Source::open(file)?;
+    if source.location != file {
+        errln!("tenured: the newest backup is {}", shown(&source.location.to_string_lossy()));
+    }
+    if let Some(other) = source.of_other_clusters.first() {
+        let (clusters, other) = (source.of_other_clusters.len() + 1, shown(other));
+        warn(Some(format!("the folder has backups of {clusters} clusters: to use another, name it, such as {other}")));
+    }
+    Ok(source)
+}
+
 /// Verifies a backup. The exit code is 1 if it is damaged, and 2 if there is no such file.
 pub(crate) fn check(file: &Path) -> ExitCode {
-    let downloaded = match recovery::download(file) {
-        Ok(downloaded) => downloaded,
+    let source = match open(file) {
+        Ok(source) => source,
         Err(error) => {
             errln!("tenured: {error:#}");
             return ExitCode::from(2);
         }
     };
-    let local = downloaded.as_ref().map_or(file, NamedTempFile::path);
+    let local = source.path();
     match recovery::check_backup(local) {
         Ok(content) => {
-            outln!("{} is sound: {content}", file.display());
+            outln!("{} is sound: {content}", source.location.display());
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -37,8 +49,8 @@ pub(crate) fn check(file: &Path) -> ExitCode {
 
 pub(crate) fn restore(args: Restore) -> anyhow::Result<()> {
     let configured = args.config.as_deref().map(Settings::load).transpose()?.map(|settings| settings.config.data_dir);
-    let downloaded = recovery::download(&args.file)?;
-    let local = downloaded.as_ref().map_or(args.file.as_path(), NamedTempFile::path);
+    let source = open(&args.file)?;
+    let local = source.path();
     let prepared = if let Some(data_dir) = args.data_dir.or(configured).filter(|_| !args.preview) {
         let prepared = Host::system().restore(local, &data_dir, args.quarantine.chosen())?;
         outln!("restored to {}: {}\n", data_dir.display(), prepared.description);
@@ -49,7 +61,7 @@ pub(crate) fn restore(args: Restore) -> anyhow::Result<()> {
         prepared
     } else {
         let prepared = Host::system().preview(local, args.quarantine.chosen())?;
-        outln!("{} can be restored: {}\n\n{PREVIEW}", args.file.display(), prepared.description);
+        outln!("{} can be restored: {}\n\n{PREVIEW}", source.location.display(), prepared.description);
         prepared
     };
     outln!("{}", prepared.quarantine);

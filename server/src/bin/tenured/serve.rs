@@ -54,6 +54,9 @@ pub(crate) fn check_config(file: &Path) -> anyhow::Result<()> {
     runtime()?.block_on(tenure_server::check_files(&settings.config))?;
     unit::warn_of_protected_paths(file, config);
     tenure_text::outln!("{} is valid: node {}, data in {}", file.display(), config.node_id, config.data_dir.display());
+    if config.security.client.as_ref().is_some_and(|client| client.policy.is_none()) {
+        tenure_text::outln!("Note: {}.", tenure_server::BUILT_IN_POLICY);
+    }
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Asks the members which files they have rejected, and whether they could start again.
+//! Asks the members which files they have rejected, whether they could start again, and how their backups went.
 
 use std::time::Duration;
 
@@ -31,11 +31,22 @@ impl Members {
 }
 
 impl Survey {
-    /// Returns a sentence for each rejected file, and for each other reason not to restart a member.
+    /// Returns the age of the newest scheduled backup that any member knows of.
+    pub(crate) fn backup_age(&self) -> Option<Duration> {
+        self.0.values().flatten().filter_map(|answer| answer.files.backup_age_seconds).min().map(Duration::from_secs)
+    }
+
+    /// Returns a sentence for each rejected file, each other reason not to restart a member, and failing backups.
     pub(crate) fn file_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (id, answer) in &self.0 {
-            let Ok(FileReport { rejected, restart_problem }) = answer.as_ref().map(|it| &it.files) else { continue };
+            let Ok(FileReport { rejected, restart_problem, backup_failure, .. }) = answer.as_ref().map(|it| &it.files)
+            else {
+                continue;
+            };
+            if !backup_failure.is_empty() {
+                warnings.push(format!("the last scheduled backup of node {id} failed: {backup_failure}"));
+            }
             warnings.extend(
                 rejected
                     .iter()

@@ -1,13 +1,16 @@
 //! The HTTP client for stores of backups. Its own resolver would use the pool of the runtime, and the end of the
 //! replica would then wait for a silent name server.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
+use anyhow::Context as _;
 use object_store::{
-    ClientOptions,
+    Certificate, ClientOptions,
     client::{DnsFuture, DnsResolver, HttpClient, HttpConnector, ReqwestConnector},
 };
 use tenure_names::{LOOKUP_TIMEOUT, Names, Patience};
+
+use crate::{ports::tls::pem, storage::reload::read_with};
 
 /// The times to wait for a lookup. The addresses of a store change often, and a backup is in no hurry.
 const PATIENCE: Patience = Patience { known: Duration::from_secs(2), unknown: LOOKUP_TIMEOUT };
@@ -18,8 +21,19 @@ pub(crate) struct StoreConnector;
 
 impl HttpConnector for StoreConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        ReqwestConnector::default().connect(&options.clone().with_dns_resolver(Arc::new(Self)))
+        let unusable = |error: anyhow::Error| object_store::Error::Generic { store: "S3", source: error.into() };
+        let authorities = private_authorities().context("AWS_CA_BUNDLE").map_err(unusable)?;
+        let options = authorities.into_iter().fold(options.clone(), ClientOptions::with_root_certificate);
+        ReqwestConnector::default().connect(&options.with_dns_resolver(Arc::new(Self)))
     }
+}
+
+/// Returns the CAs in `AWS_CA_BUNDLE`. They are trusted beside those of the system.
+fn private_authorities() -> anyhow::Result<Vec<Certificate>> {
+    let Some(file) = std::env::var_os("AWS_CA_BUNDLE").filter(|file| !file.is_empty()) else { return Ok(Vec::new()) };
+    let (file, read) = (Path::new(&file), tenure_text::file::bytes);
+    let all = pem::certificates(&read_with(read, file)?, file)?;
+    all.iter().map(|der| Ok(Certificate::from_der(der)?)).collect()
 }
 
 impl DnsResolver for StoreConnector {

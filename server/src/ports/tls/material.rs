@@ -144,7 +144,7 @@ impl Material {
         let validity = x509::first_to_end(&chain, &authorities, algorithms);
         // The authority that signs for users is often between them and the one in `ca`, as it is for replicas.
         let list_signers: Vec<_> = authorities.iter().chain(&chain[1..]).cloned().collect();
-        let revocations = revocations.verified_by(&list_signers, clock.now().as_secs());
+        let revocations = revocations.verified_by(&list_signers);
 
         let (roots, revocations) = (Arc::new(roots), Arc::new(revocations));
         let front_proxy = files
@@ -180,8 +180,8 @@ impl Material {
 
     /// Returns the same certificates with other revocation lists. The certificates are not checked again, because a
     /// revocation must take effect even if they have expired.
-    pub(super) fn with_revocations(&self, revocations: &Revocations) -> Result<Self, FileError> {
-        let revocations = Arc::new(revocations.verified_by(&self.list_signers, self.clock.now().as_secs()));
+    pub(super) fn with_revocations(&self, revocations: Revocations) -> Result<Self, FileError> {
+        let revocations = Arc::new(revocations);
         let accepted = self.front_proxy.as_ref().map_or(&self.roots, |authorities| &authorities.all);
         let verifier =
             CallerVerifier::new(self.role, accepted, &self.provider, &revocations).in_file(&self.settings.ca)?;
@@ -238,11 +238,11 @@ impl Material {
     pub(super) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.check_for_calls().err().map(|error| error.message));
         warnings.extend(self.faults_of_certificate());
-        let Some(crl) = &self.settings.crl else { return warnings };
-        if self.revocations.has_list_of_unknown_signer() {
+        let crl = self.settings.revocation_file();
+        if self.revocations.file_has_unknown_signer() {
             warnings.push(format!(
-                "{} has or had a revocation list that no CA in {} has signed: it stays in force, and must stay in the \
-                 file for as long as its CA admits anyone",
+                "{} has a revocation list that no CA in {} has signed: it applies only to certificates that come with \
+                 its signer as an intermediate",
                 crl.display(),
                 self.settings.ca.display()
             ));

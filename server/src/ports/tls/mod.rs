@@ -11,6 +11,7 @@
 //! guess. So the simulation runs without TLS.
 
 mod accept;
+mod crl;
 mod dialed;
 mod explain;
 mod front_proxy;
@@ -20,6 +21,7 @@ mod plaintext;
 mod public_server;
 mod reload;
 mod revocation;
+mod stored_lists;
 #[cfg(test)]
 pub(crate) mod tests;
 mod verifiers;
@@ -27,7 +29,7 @@ mod x509;
 
 use std::{
     io,
-    path::PathBuf,
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -40,12 +42,14 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::{runtime::Handle, sync::Semaphore};
 use tokio_rustls::TlsConnector;
 
+pub use self::crl::time_and_number_of_list;
 pub(crate) use self::public_server::connect_by_host_name;
 use self::{
     accept::AcceptedStream,
     dialed::DialedStream,
     material::{Files, Material, WallClock},
     revocation::Revocations,
+    stored_lists::StoredLists,
 };
 use crate::{
     base::{clock::Clock, log_throttle::LogThrottle},
@@ -53,7 +57,7 @@ use crate::{
     ports::net::{Conn, SharedConnector},
     storage::{
         disk::{SharedDisk, run_blocking},
-        reload::{FileError, read_with},
+        reload::{Fault, FileError},
     },
 };
 
@@ -102,8 +106,9 @@ struct Shared {
     /// The clock by which certificates are valid.
     clock: Arc<WallClock>,
     current: Mutex<Arc<Material>>,
-    /// The content of the file of revocation lists, if exactly its lists are in force.
-    lists_in_use: Mutex<Option<Vec<u8>>>,
+    /// The digest of the file of revocation lists, if there is nothing to do or to report about it.
+    lists_in_use: Mutex<Option<[u8; 32]>>,
+    stored_lists: Option<StoredLists>,
     /// The number of times that new files were taken.
     replaced: AtomicU64,
     /// The runtime that does the handshakes of accepted connections. `None`: the one that reads the connection.
@@ -117,7 +122,7 @@ struct Shared {
 }
 
 impl PortTls {
-    /// Loads the files that the settings name.
+    /// Loads the files that the settings name, and the revocation lists that are stored in `data_dir`.
     ///
     /// # Errors
     /// A file cannot be read, the certificate and the key do not belong together, or the certificate is not signed by
@@ -126,25 +131,35 @@ impl PortTls {
         settings: TlsSettings,
         front_proxy: Option<Arc<FrontProxy>>,
         role: TlsRole,
+        data_dir: Option<&Path>,
         clock: Arc<dyn Clock>,
         disk: &SharedDisk,
         handshakes: Option<Handle>,
     ) -> anyhow::Result<Self> {
         let clock = Arc::new(WallClock(clock));
-        let (paths, proxy) = (settings.clone(), front_proxy.clone());
+        let stored_lists = data_dir.map(|dir| StoredLists::new(dir, role));
+        let (paths, proxy, stored) = (settings.clone(), front_proxy.clone(), stored_lists.clone());
         let reading = run_blocking(&**disk, move || {
             let files = Files::read(&paths, proxy.as_ref())?;
-            let Some(crl) = &paths.crl else { return Ok((files, Revocations::default())) };
-            Ok::<_, FileError>((files, Revocations::read(&read_with(tenure_text::file::bytes, crl)?, crl)?))
+            let remembered = stored.map_or(Ok(Vec::new()), |stored| stored.load())?;
+            let bytes = match reload::read_lists(&paths) {
+                Err(error) if error.fault == Fault::Missing && !remembered.is_empty() => None,
+                read => read?,
+            };
+            let lists = reload::parse_lists(bytes.as_deref(), &paths.revocation_file())?;
+            anyhow::Ok((files, Revocations::remembered(remembered), lists))
         });
-        let (files, revocations) = reading.await??;
+        let (files, remembered, lists) = reading.await??;
         let early = Duration::from_secs(files.begins_at().unwrap_or_default().saturating_sub(clock.now().as_secs()));
         if !early.is_zero() && early <= MAX_WAIT_FOR_BEGINNING {
             tracing::info!(cert = %settings.cert.display(), ?early, "waiting for the certificate to become valid");
             tokio::time::sleep(early).await;
         }
         let (paths, its_clock) = (settings.clone(), Arc::clone(&clock));
-        let checking = run_blocking(&**disk, move || Material::new(files, &revocations, &paths, role, &its_clock));
+        let checking = run_blocking(&**disk, move || {
+            let material = Material::new(files, &remembered, &paths, role, &its_clock)?;
+            material.with_revocations(material.revocations.with_file(lists, &material.list_signers).revocations)
+        });
         let current = Mutex::new(Arc::new(checking.await??));
         let (places, refusals) = (Arc::new(Semaphore::new(MAX_HANDSHAKES)), LogThrottle::default());
         let (lists_in_use, replaced, has_peers, warned) = Default::default();
@@ -155,6 +170,7 @@ impl PortTls {
             clock,
             current,
             lists_in_use,
+            stored_lists,
             replaced,
             handshakes,
             places,
@@ -189,13 +205,8 @@ impl PortTls {
     /// # Errors
     /// No trusted CA has signed any of the lists.
     pub(crate) fn require_trusted_list(&self) -> Result<(), FileError> {
-        let settings = &self.0.settings;
-        let wrong = settings.crl.as_ref().filter(|_| self.current().revocations.has_only_lists_of_unknown_signers());
-        wrong.map_or(Ok(()), |file| Err(revocation::unknown_signer(file, settings)))
-    }
-
-    pub(crate) fn revocation_file(&self) -> Option<&PathBuf> {
-        self.0.settings.crl.as_ref()
+        let is_wrong = self.current().revocations.file_has_only_unknown_signers();
+        if is_wrong { Err(revocation::unknown_signer(&self.0.settings)) } else { Ok(()) }
     }
 
     /// Returns a reason for which the other side of a new connection rejects the present certificate.

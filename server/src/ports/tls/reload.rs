@@ -1,19 +1,39 @@
 //! Replaces the certificates and the revocation lists of a port. Each is replaced without the other, so that a
 //! revocation never waits for a correct certificate, nor a new CA for its list.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    path::Path,
+    sync::{Arc, atomic::Ordering},
+};
+
+use sha2::{Digest as _, Sha256};
 
 use super::{
-    PortTls,
+    PortTls, TlsRole,
+    crl::Crl,
     material::{Files, Material},
-    revocation::Update,
+    revocation,
 };
-use crate::storage::reload::{FileError, Reloadable, read_with};
+use crate::{
+    config::TlsSettings,
+    storage::reload::{FileError, InFile as _, Reloadable, read_with, unless_missing},
+};
 
 #[derive(PartialEq)]
 pub(crate) enum Part {
     Certificates(Files),
-    RevocationLists(Vec<u8>),
+    /// `None`: the default file does not exist.
+    RevocationLists(Option<Vec<u8>>),
+}
+
+/// Reads the file of revocation lists. Only a configured one must exist.
+pub(super) fn read_lists(settings: &TlsSettings) -> Result<Option<Vec<u8>>, FileError> {
+    let read = read_with(tenure_text::file::bytes, &settings.revocation_file());
+    if settings.crl.is_some() { read.map(Some) } else { unless_missing(read) }
+}
+
+pub(super) fn parse_lists(bytes: Option<&[u8]>, file: &Path) -> Result<Vec<Crl>, FileError> {
+    bytes.map_or(Ok(Vec::new()), |bytes| Crl::read_all(bytes, file).in_file(file))
 }
 
 impl Reloadable for PortTls {
@@ -22,16 +42,14 @@ impl Reloadable for PortTls {
     fn read(&self) -> Vec<Result<Part, FileError>> {
         let settings = &self.0.settings;
         let certificates = Files::read(settings, self.0.front_proxy.as_ref()).map(Part::Certificates);
-        let lists =
-            settings.crl.iter().map(|file| read_with(tenure_text::file::bytes, file).map(Part::RevocationLists));
         // The certificates come first, because a new list may need a new CA.
-        [certificates].into_iter().chain(lists).collect()
+        vec![certificates, read_lists(settings).map(Part::RevocationLists)]
     }
 
     fn apply(&self, part: &Part) -> Result<(), FileError> {
         match part {
             Part::Certificates(files) => self.apply_certificates(files),
-            Part::RevocationLists(bytes) => self.apply_lists(bytes),
+            Part::RevocationLists(bytes) => self.apply_lists(bytes.as_deref()),
         }
     }
 
@@ -57,25 +75,38 @@ impl PortTls {
             self.check_material_for_peers(&new)?;
         }
         self.install(new);
+        // Other CAs may miss other lists.
+        *self.0.lists_in_use.lock() = None;
         tracing::info!(section = self.section(), cert = %self.0.settings.cert.display(), "reloaded the certificates");
         Ok(())
     }
 
-    fn apply_lists(&self, bytes: &[u8]) -> Result<(), FileError> {
-        let settings = &self.0.settings;
-        let Some(file) = settings.crl.as_ref().filter(|_| self.0.lists_in_use.lock().as_deref() != Some(bytes)) else {
+    fn apply_lists(&self, bytes: Option<&[u8]>) -> Result<(), FileError> {
+        let digest = bytes.map(|bytes| Sha256::digest(bytes).into()).unwrap_or_default();
+        if *self.0.lists_in_use.lock() == Some(digest) {
             return Ok(());
-        };
-        let current = self.current();
-        let Update { revocations, omission } =
-            current.revocations.update(bytes, file, settings, &current.list_signers)?;
-        if !revocations.has_same_lists(&current.revocations) {
-            self.install(current.with_revocations(&revocations)?);
+        }
+        let (current, file) = (self.current(), self.0.settings.revocation_file());
+        let update = current.revocations.with_file(parse_lists(bytes, &file)?, &current.list_signers);
+        update.check(&self.0.settings)?;
+        *self.0.lists_in_use.lock() = None;
+        if !update.revocations.has_same_lists(&current.revocations) {
+            self.install(current.with_revocations(update.revocations)?);
             tracing::info!(section = self.section(), crl = %file.display(), "reloaded the revocation lists");
         }
-        // A file with an omission is examined again at each read, since removing the CA resolves it.
-        *self.0.lists_in_use.lock() = omission.is_none().then(|| bytes.to_vec());
-        omission.map_or(Ok(()), Err)
+        self.store_lists()?;
+        if update.is_incomplete {
+            return Err(revocation::incomplete(&file));
+        }
+        *self.0.lists_in_use.lock() = Some(digest);
+        Ok(())
+    }
+
+    /// Keeps the lists in force for the next start. Blocking.
+    pub(crate) fn store_lists(&self) -> Result<(), FileError> {
+        // The port for Kubernetes clients has the lists of the client port.
+        let stored = self.0.stored_lists.as_ref().filter(|_| self.0.role != TlsRole::Kube);
+        stored.map_or(Ok(()), |stored| stored.store(&self.current().revocations))
     }
 
     fn install(&self, material: Material) {

@@ -1,267 +1,167 @@
-//! Revocation lists: they name the certificates that are no longer accepted although they are still valid.
+//! The revocation lists in force on a port: the newest that the replica has seen from each CA.
 //!
-//! webpki finds the list for a certificate by the name of the authority alone, and accepts nothing of an authority whose
-//! name is on a list that another one has signed. A cluster trusts two authorities of the same name while it replaces
-//! one by the other. So the signatures of lists are verified here, once for each file. webpki also reads no list of
-//! version 1 and none without extensions, which are what `openssl ca -gencrl` writes by default.
+//! **Invariant**: a list stays in force until a newer list of the same signer replaces it. It revokes only certificates
+//! that the key of its signer has issued.
 //!
-//! A list counts even if its signer is unknown. It can only reject certificates, and an intermediate that the replica
-//! has stopped using still admits its users.
+//! webpki finds the list for a certificate by the name of the CA alone, and accepts nothing of a CA whose name is on a
+//! list that another one has signed. A cluster trusts two CAs of the same name while it replaces one by the other.
 
-use std::{
-    collections::{HashMap, HashSet},
-    path::Path,
-    sync::Arc,
-};
+use std::{path::Path, sync::Arc};
 
-use anyhow::{Context as _, bail, ensure};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
 use super::{
-    pem,
-    x509::{BOOLEAN, Certificate, Der, INTEGER, SEQUENCE, Signed, TAGGED_0},
+    crl::Crl,
+    x509::{Certificate, Signed},
 };
 use crate::{
     config::TlsSettings,
-    storage::reload::{Fault, FileError, InFile as _},
+    storage::reload::{Fault, FileError},
 };
 
-const OBJECT_IDENTIFIER: u8 = 0x06;
+/// The greatest number of lists in force on one port.
+const MAX_LISTS: usize = 1_000;
 
-/// The certificates that the lists of a file revoke. The default revokes none.
+/// The lists in force. The default revokes nothing.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Revocations {
-    lists: Vec<KnownList>,
-    /// The serial numbers, by the name of the authority.
-    serials: Arc<HashMap<Vec<u8>, HashSet<Vec<u8>>>>,
-}
+pub(super) struct Revocations(Vec<List>);
 
-/// A list that is in force.
 #[derive(Clone, Debug)]
-struct KnownList {
-    der: Arc<[u8]>,
-    /// The time at which its authority was to publish the next one, in seconds since 1970.
-    next_update: Option<u64>,
-    is_empty: bool,
-    signer: Signer,
+struct List {
+    crl: Arc<Crl>,
+    /// The trusted CA that has signed it. `None`: that CA was removed, or is an intermediate that only clients present.
+    signer: Option<CertificateDer<'static>>,
+    /// False if the replica only remembers the list.
+    is_in_file: bool,
 }
 
-/// The trust status of the CA that signed a revocation list.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Signer {
-    Trusted(CertificateDer<'static>),
-    /// It was trusted, and admits nobody now.
-    Removed,
-    /// It was removed before the start, or it is an intermediate that only clients present.
-    Unknown,
-}
-
-impl KnownList {
-    fn trusted_signer(&self) -> Option<&CertificateDer<'static>> {
-        if let Signer::Trusted(signer) = &self.signer { Some(signer) } else { None }
+impl List {
+    fn new(crl: Arc<Crl>, is_in_file: bool, authorities: &[CertificateDer<'static>]) -> Self {
+        Self { signer: authorities.iter().find(|authority| crl.is_signed_by(authority)).cloned(), crl, is_in_file }
     }
 
-    /// Tells whether this list takes the place of an earlier one.
-    fn replaces(&self, earlier: &Self) -> bool {
-        match earlier.trusted_signer() {
-            Some(signer) => self.is_signed_by(signer),
-            None => List::read(&self.der).map(|list| list.issuer) == List::read(&earlier.der).map(|list| list.issuer),
+    /// Of an unknown signer, only the name and the key id that a list claims can be compared.
+    fn has_signer_of(&self, other: &Self) -> bool {
+        self.signer == other.signer && (self.signer.is_some() || self.crl.claimed_signer == other.crl.claimed_signer)
+    }
+
+    fn replaces(&self, other: &Self) -> bool {
+        // Without a key id, two unknown CAs of one name look alike, so no revocation of either may get lost.
+        let is_certain = self.signer.is_some() || self.crl.claimed_signer.1.is_some();
+        let loses_nothing = || !other.is_in_file && self.crl.serials.is_superset(&other.crl.serials);
+        self.has_signer_of(other) && self.crl.is_newer_than(&other.crl) && (is_certain || loses_nothing())
+    }
+
+    fn revokes_any(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let has_serial = |der: &&CertificateDer<'_>| {
+            EndEntityCert::try_from(*der).is_ok_and(|certificate| self.crl.serials.contains(certificate.serial()))
+        };
+        let listed: Vec<_> = chain.iter().filter(has_serial).collect();
+        if listed.is_empty() {
+            return false;
         }
+        // A certificate of an unknown CA is accepted only with that CA in its chain.
+        let signer = self.signer.as_ref().or_else(|| chain.iter().find(|der| self.crl.is_signed_by(der)));
+        let Some(signer) = signer.and_then(Certificate::read) else { return false };
+        listed.into_iter().any(|der| Signed::read(der).is_none_or(|signed| signer.has_signed(&signed)))
     }
-
-    fn is_signed_by(&self, authority: &CertificateDer<'_>) -> bool {
-        let list_and_authority = List::read(&self.der).zip(Certificate::read(authority));
-        list_and_authority.is_some_and(|(list, authority)| authority.has_signed(list.issuer, &list.signed))
-    }
-}
-
-/// The result of reading a changed file.
-pub(super) struct Update {
-    /// The lists to put into force.
-    pub(super) revocations: Revocations,
-    /// Set if they include a list that the file lacks.
-    pub(super) omission: Option<FileError>,
 }
 
 impl Revocations {
-    /// Reads the lists of a file, without verifying them. The path is only named in errors.
-    pub(super) fn read(bytes: &[u8], file: &Path) -> Result<Self, FileError> {
-        Ok(Self::of(read_lists(bytes, file).in_file(file)?))
+    /// Returns the lists that an earlier run has stored.
+    pub(super) fn remembered(lists: Vec<Crl>) -> Self {
+        Self(lists.into_iter().map(|crl| List { crl: Arc::new(crl), signer: None, is_in_file: false }).collect())
     }
 
-    fn of(lists: Vec<KnownList>) -> Self {
-        let mut serials: HashMap<_, HashSet<_>> = HashMap::new();
-        for list in lists.iter().filter_map(|list| List::read(&list.der)) {
-            serials.entry(list.issuer.to_vec()).or_default().extend(list.serials.into_iter().map(<[u8]>::to_vec));
-        }
-        Self { lists, serials: Arc::new(serials) }
+    /// Returns the same lists, with their signers among these CAs.
+    pub(super) fn verified_by(&self, authorities: &[CertificateDer<'static>]) -> Self {
+        Self(self.0.iter().map(|list| List::new(Arc::clone(&list.crl), list.is_in_file, authorities)).collect())
     }
 
-    /// Returns the same lists with their signers. An earlier signer stays trusted while it is a valid intermediate of
-    /// one of these authorities.
-    pub(super) fn verified_by(&self, authorities: &[CertificateDer<'static>], now: u64) -> Self {
-        let is_intermediate = |der: &&CertificateDer<'static>| {
-            Certificate::read(der).is_some_and(|signer| {
-                let mut issuers = authorities.iter().filter_map(Certificate::read);
-                now <= signer.validity.ends_at && issuers.any(|issuer| signer.is_issued_by(&issuer))
-            })
+    /// Returns what is in force after reading a file with these lists. `authorities` have verified `self`.
+    pub(super) fn with_file(&self, file: Vec<Crl>, authorities: &[CertificateDer<'static>]) -> Update {
+        let file: Vec<_> = file.into_iter().map(|crl| List::new(Arc::new(crl), true, authorities)).collect();
+        let is_familiar = |new: &List| new.signer.is_some() || self.0.iter().any(|list| list.has_signer_of(new));
+        let is_foreign = !file.is_empty() && !file.iter().any(is_familiar);
+        let remembered = self.0.iter().filter(|list| !file.iter().any(|new| new.crl.der == list.crl.der));
+        let mut all: Vec<_> = remembered.map(|list| List { is_in_file: false, ..list.clone() }).collect();
+        all.extend(file);
+        let newest = all.iter().filter(|list| !all.iter().any(|other| other.replaces(list)));
+        let revocations = Self(newest.cloned().collect());
+        // The list of an unknown signer is not missed: that CA may be gone, and then nothing would end the report.
+        let is_missed = |list: &List| {
+            let of_file: Vec<_> = all.iter().filter(|new| new.is_in_file && new.has_signer_of(list)).collect();
+            let is_in_file = |serial| of_file.iter().any(|new| new.crl.serials.contains(serial));
+            list.signer.is_some() && !list.crl.serials.iter().all(is_in_file)
         };
-        let with_signer = |list: &KnownList| {
-            let signer = authorities.iter().find(|authority| list.is_signed_by(authority));
-            let signer = match signer.or(list.trusted_signer().filter(is_intermediate)) {
-                Some(signer) => Signer::Trusted(signer.clone()),
-                None if list.signer == Signer::Unknown => Signer::Unknown,
-                None => Signer::Removed,
-            };
-            KnownList { signer, ..list.clone() }
-        };
-        Self { lists: self.lists.iter().map(with_signer).collect(), serials: Arc::clone(&self.serials) }
+        Update { is_foreign, is_incomplete: revocations.0.iter().any(is_missed), revocations }
     }
 
-    /// Decides what a changed file puts into force in place of these lists.
-    ///
-    /// # Errors
-    /// The file is damaged, or has only new lists that no trusted CA has signed. It is then probably the wrong file.
-    pub(super) fn update(
-        &self,
-        bytes: &[u8],
-        file: &Path,
-        settings: &TlsSettings,
-        authorities: &[CertificateDer<'static>],
-    ) -> Result<Update, FileError> {
-        let mut lists = read_lists(bytes, file).in_file(file)?;
-        let signers = || authorities.iter().chain(self.lists.iter().filter_map(KnownList::trusted_signer));
-        let mut has_valid_list = false;
-        for list in &mut lists {
-            let present = self.lists.iter().find(|present| present.der == list.der);
-            let trusted = signers().find(|signer| list.is_signed_by(signer)).cloned().map(Signer::Trusted);
-            has_valid_list |= present.is_some() || trusted.is_some();
-            list.signer = trusted.or(present.map(|present| present.signer.clone())).unwrap_or(Signer::Unknown);
-        }
-        if !has_valid_list {
-            return Err(unknown_signer(file, settings));
-        }
-        let is_omitted = |earlier: &&KnownList| {
-            !earlier.is_empty && earlier.signer != Signer::Removed && !lists.iter().any(|list| list.replaces(earlier))
-        };
-        let omitted: Vec<_> = self.lists.iter().filter(is_omitted).cloned().collect();
-        // The list of an unknown signer is not reported: that CA may be gone, and then nothing would end the report.
-        let omission = omitted.iter().any(|list| list.trusted_signer().is_some()).then(|| {
-            let message = format!(
-                "{} lacks the revocation list of a CA that is still trusted, so a restart would admit the certificates \
-                 that this CA has revoked: append its list to the file",
-                file.display()
-            );
-            FileError::new(file, Fault::Incomplete, message)
-        });
-        lists.extend(omitted);
-        Ok(Update { revocations: Self::of(lists), omission })
+    pub(super) fn encoded_lists(&self) -> Vec<&[u8]> {
+        self.0.iter().map(|list| &*list.crl.der).collect()
     }
 
     pub(super) fn has_same_lists(&self, other: &Self) -> bool {
-        self.lists.iter().map(|list| &list.der).eq(other.lists.iter().map(|list| &list.der))
+        let in_file = |all: &Self| Vec::from_iter(all.0.iter().map(|list| list.is_in_file));
+        self.encoded_lists() == other.encoded_lists() && in_file(self) == in_file(other)
     }
 
-    pub(super) fn has_list_of_unknown_signer(&self) -> bool {
-        self.lists.iter().any(|list| list.trusted_signer().is_none())
+    pub(super) fn file_has_unknown_signer(&self) -> bool {
+        self.0.iter().any(|list| list.is_in_file && list.signer.is_none())
     }
 
-    pub(super) fn has_only_lists_of_unknown_signers(&self) -> bool {
-        !self.lists.is_empty() && self.lists.iter().all(|list| list.trusted_signer().is_none())
+    pub(super) fn file_has_only_unknown_signers(&self) -> bool {
+        self.file_has_unknown_signer() && !self.0.iter().any(|list| list.is_in_file && list.signer.is_some())
     }
 
     /// Returns the first time at which a trusted CA was to publish a new list, in seconds since 1970.
     pub(super) fn next_update(&self) -> Option<u64> {
-        self.lists.iter().filter(|list| list.trusted_signer().is_some()).filter_map(|list| list.next_update).min()
+        let current = self.0.iter().filter(|list| list.is_in_file && list.signer.is_some());
+        current.filter_map(|list| list.crl.next_update).min()
     }
 
-    /// Tells whether any of these certificates is revoked. They are a certificate and those between it and its
-    /// authority.
+    /// Tells whether any of these certificates is revoked. They are a certificate and those between it and its CA.
     pub(super) fn include_any(&self, chain: &[CertificateDer<'_>]) -> bool {
-        !self.serials.is_empty()
-            && chain.iter().filter_map(|certificate| EndEntityCert::try_from(certificate).ok()).any(|certificate| {
-                self.serials.get(certificate.issuer()).is_some_and(|serials| serials.contains(certificate.serial()))
-            })
+        self.0.iter().any(|list| !list.crl.serials.is_empty() && list.revokes_any(chain))
     }
 }
 
-pub(super) fn unknown_signer(file: &Path, settings: &TlsSettings) -> FileError {
+/// The result of reading a file.
+pub(super) struct Update {
+    /// The lists to put into force.
+    pub(super) revocations: Revocations,
+    /// True if the replica knows no signer of the file's lists. It is then probably the wrong file.
+    pub(super) is_foreign: bool,
+    /// True if the file alone would admit a revoked certificate, as it would on a new replica.
+    pub(super) is_incomplete: bool,
+}
+
+impl Update {
+    /// Returns the reason for which a running replica takes nothing from the file.
+    pub(super) fn check(&self, settings: &TlsSettings) -> Result<(), FileError> {
+        let file = settings.revocation_file();
+        if self.revocations.0.len() > MAX_LISTS {
+            let message = format!("{} would put more than {MAX_LISTS} revocation lists into force", file.display());
+            return Err(FileError::new(&file, Fault::Invalid, message));
+        }
+        if self.is_foreign { Err(unknown_signer(settings)) } else { Ok(()) }
+    }
+}
+
+pub(super) fn unknown_signer(settings: &TlsSettings) -> FileError {
+    let (file, ca) = (settings.revocation_file(), settings.ca.display());
+    let message = format!("{} has a revocation list that no CA in {ca} has signed", file.display());
+    FileError::new(&file, Fault::Untrusted, message)
+}
+
+pub(super) fn incomplete(file: &Path) -> FileError {
     let message = format!(
-        "{} has a revocation list that no CA in {} has signed with SHA-256 or better",
-        file.display(),
-        settings.ca.display()
+        "{} lacks revocations that this replica has stored, and which stay in force: install the newest revocation \
+         list of each trusted CA there",
+        file.display()
     );
-    FileError::new(file, Fault::Untrusted, message)
-}
-
-fn read_lists(bytes: &[u8], file: &Path) -> anyhow::Result<Vec<KnownList>> {
-    let file = file.display();
-    let lists: Vec<CertificateRevocationListDer<'_>> =
-        pem::objects(bytes).with_context(|| format!("{file} is not a PEM file of revocation lists"))?;
-    ensure!(!lists.is_empty(), "{file} has no revocation list in PEM or DER format");
-    let known = |der: &CertificateRevocationListDer<'_>| {
-        let list = List::read(der).context("it is damaged, or is not a revocation list").and_then(List::checked);
-        let list = list.with_context(|| format!("{file} has a revocation list that cannot be used"))?;
-        let is_empty = list.serials.is_empty();
-        Ok(KnownList { der: der.as_ref().into(), next_update: list.next_update, is_empty, signer: Signer::Unknown })
-    };
-    lists.iter().map(known).collect()
-}
-
-/// A revocation list of version 1 or 2 (RFC 5280, 5.1).
-struct List<'a> {
-    signed: Signed<'a>,
-    issuer: &'a [u8],
-    next_update: Option<u64>,
-    serials: Vec<&'a [u8]>,
-    /// The ids of the extensions of the list and of its entries, and whether they are critical.
-    extensions: HashSet<(&'a [u8], bool)>,
-}
-
-impl<'a> List<'a> {
-    fn read(der: &'a [u8]) -> Option<Self> {
-        let signed = Signed::read(der)?;
-        let mut fields = signed.fields;
-        matches!(fields.take(INTEGER), None | Some([0 | 1])).then_some(())?;
-        let (_algorithm, issuer, _time) = (fields.take(SEQUENCE)?, fields.take(SEQUENCE)?, fields.take_time()?);
-        let next_update = fields.take_time();
-        let mut list = Self { signed, issuer, next_update, serials: Vec::new(), extensions: HashSet::new() };
-        let mut entries = Der(fields.take(SEQUENCE).unwrap_or_default());
-        while !entries.0.is_empty() {
-            let mut entry = Der(entries.take(SEQUENCE)?);
-            list.serials.push(entry.take(INTEGER)?);
-            entry.take_time()?;
-            list.read_extensions(entry)?;
-        }
-        list.read_extensions(Der(fields.take(TAGGED_0).unwrap_or_default()))?;
-        fields.0.is_empty().then_some(list)
-    }
-
-    /// Reads the rest of a list or of an entry, which is a sequence of extensions or nothing.
-    fn read_extensions(&mut self, mut rest: Der<'a>) -> Option<()> {
-        let mut all = Der(rest.take(SEQUENCE).unwrap_or_default());
-        while !all.0.is_empty() {
-            let mut extension = Der(all.take(SEQUENCE)?);
-            let id = extension.take(OBJECT_IDENTIFIER)?;
-            self.extensions.insert((id, extension.take(BOOLEAN).is_some_and(|critical| critical != [0])));
-        }
-        rest.0.is_empty().then_some(())
-    }
-
-    /// Refuses a list whose serial numbers may mean anything else than revoked certificates of its issuer.
-    fn checked(self) -> anyhow::Result<Self> {
-        for extension in &self.extensions {
-            match extension {
-                ([0x55, 0x1d, 27], _) => bail!("it is a delta list: use the complete one"),
-                ([0x55, 0x1d, 29], _) => bail!("it is an indirect list: use a separate list for each CA"),
-                // These are its number, the reason and date of an entry, its scope, and the id of its authority's key.
-                ([0x55, 0x1d, 20 | 21 | 24 | 28 | 35], _) | (_, false) => {}
-                (_, true) => bail!("it has an unsupported critical extension: get a list without it"),
-            }
-        }
-        Ok(self)
-    }
+    FileError::new(file, Fault::Incomplete, message)
 }
 
 #[cfg(test)]

@@ -22,7 +22,8 @@ use crate::{config::TlsSettings, ports::certificate_owner::CertificateOwner};
 impl Revocations {
     /// Refuses a certificate if it is revoked, or one between it and its authority.
     fn check(&self, end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Result<(), Error> {
-        if self.include_any(std::slice::from_ref(end_entity)) || self.include_any(intermediates) {
+        let chain = [end_entity].into_iter().chain(intermediates).map(|der| CertificateDer::from(der.as_ref()));
+        if self.include_any(&chain.collect::<Vec<_>>()) {
             return Err(CertificateError::Revoked.into());
         }
         Ok(())

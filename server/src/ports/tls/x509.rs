@@ -1,6 +1,6 @@
 //! The parts of certificates and revocation lists that webpki does not show (RFC 5280, 4.1 and 5.1).
 //!
-//! This reads only the files of the operator, and certificates that webpki has verified.
+//! This reads only the files of the operator, and the chains of certificates that webpki has verified.
 
 use rustls::{
     crypto::WebPkiSupportedAlgorithms,
@@ -12,7 +12,7 @@ use yasna::models::{GeneralizedTime, UTCTime};
 pub(super) const BOOLEAN: u8 = 0x01;
 pub(super) const INTEGER: u8 = 0x02;
 const BIT_STRING: u8 = 0x03;
-const OBJECT_IDENTIFIER: u8 = 0x06;
+pub(super) const OBJECT_IDENTIFIER: u8 = 0x06;
 const UTF8_STRING: u8 = 0x0c;
 const PRINTABLE_STRING: u8 = 0x13;
 const UTC_TIME: u8 = 0x17;
@@ -78,6 +78,11 @@ impl<'a> Signed<'a> {
         (parts.0.is_empty() && file.0.is_empty()).then_some(Self { fields, text, algorithm, signature })
     }
 
+    pub(super) fn has_known_algorithm(&self) -> bool {
+        let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
+        algorithms.all.iter().any(|known| known.signature_alg_id().as_ref() == self.algorithm)
+    }
+
     /// Tells whether the key of this authority has made the signature.
     pub(super) fn is_by(&self, authority: &Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) -> bool {
         let key = SubjectPublicKeyInfoDer::from(authority.key);
@@ -114,14 +119,9 @@ impl<'a> Certificate<'a> {
         Some(Self { signed, issuer, validity, subject: fields.take(SEQUENCE)?, key: fields.take_whole()? })
     }
 
-    /// Tells whether this authority has signed something that names `issuer` as its signer.
-    pub(super) fn has_signed(&self, issuer: &[u8], signed: &Signed<'_>) -> bool {
-        self.subject == issuer
-            && signed.is_by(self, &rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms)
-    }
-
-    pub(super) fn is_issued_by(&self, authority: &Certificate<'_>) -> bool {
-        authority.has_signed(self.issuer, &self.signed)
+    /// Tells whether the key of this certificate has made a signature.
+    pub(super) fn has_signed(&self, signed: &Signed<'_>) -> bool {
+        signed.is_by(self, &rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Takes backups of the lease table while the replica serves: for a caller, and by a schedule.
 
-mod download;
+mod name;
 mod schedule;
+mod source;
 mod store;
 mod upload;
 
@@ -11,8 +12,8 @@ use tenure_lease::{Frozen, Totals};
 use tenure_proto::peer::v1::{BackupHead, LogId};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-pub use self::download::download;
 pub(crate) use self::schedule::{BackupMetrics, Schedule};
+pub use self::source::Source;
 use crate::{
     replica::applied::AppliedState,
     storage::{backup_file, disk::Disk},

@@ -10,7 +10,8 @@ use std::{
 };
 
 use anyhow::Context as _;
-use jiff::{Timestamp, civil::DateTime, tz::Offset};
+use jiff::Timestamp;
+use parking_lot::Mutex;
 use prometheus_client::{
     metrics::{counter::Counter, gauge::Gauge},
     registry::Registry,
@@ -19,8 +20,8 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Backup,
-    store::{BEGINNING, Folder, is_foreign_key, missing_region},
+    Backup, name,
+    store::{Folder, describe, is_foreign_key, missing_region},
     upload::Unfinished,
 };
 use crate::{
@@ -34,8 +35,6 @@ use crate::{
     },
 };
 
-/// The time in the name of a backup, in UTC.
-const TIME_IN_NAME: &str = "%Y%m%dT%H%M%SZ";
 /// The time between two looks at whether this replica leads.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time after a failure before the next attempt.
@@ -49,9 +48,22 @@ pub(crate) struct BackupMetrics {
     interval: Gauge<u64, AtomicU64>,
     last_success: Gauge,
     failures: Counter,
+    /// The reason why this Raft leader's last attempt failed.
+    failure: Arc<Mutex<Option<String>>>,
 }
 
 impl BackupMetrics {
+    /// Returns the age of the newest scheduled backup that this replica knows of, in seconds.
+    pub(crate) fn age(&self, now_ms: u64) -> Option<u64> {
+        let taken =
+            u64::try_from(self.last_success.get()).ok().filter(|taken| *taken > 0 && self.interval.get() > 0)?;
+        Some((now_ms / 1_000).saturating_sub(taken))
+    }
+
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failure.lock().clone()
+    }
+
     pub(crate) fn register(&self, registry: &mut Registry) {
         let help = "Time between two scheduled backups; 0 if there is no schedule";
         registry.register("backup_interval_seconds", help, self.interval.clone());
@@ -91,7 +103,10 @@ impl Schedule {
                 Some(settings) if leads && self.state.progress().revision != 0 => {
                     self.attempt(settings, Arc::clone(&unfinished)).await
                 }
-                _ => POLL_INTERVAL,
+                _ => {
+                    *self.metrics.failure.lock() = None;
+                    POLL_INTERVAL
+                }
             };
             if let Ok(Err(_)) = timeout(wait, operations.changed()).await {
                 return;
@@ -111,10 +126,9 @@ impl Schedule {
                 work.await.context("the replica is stopping")?.context("the store is too slow")?
             })
         });
-        attempt.await.unwrap_or_else(|lost| Err(lost.into())).unwrap_or_else(|error| {
-            // The errors of a store repeat most of their causes, but not always the last one.
-            let (error, cause) = (error.to_string(), error.root_cause().to_string());
-            let error = if error.contains(&cause) { error } else { format!("{error}: {cause}") };
+        let result = attempt.await.unwrap_or_else(|lost| Err(lost.into())).map_err(|error| describe(&error));
+        *self.metrics.failure.lock() = result.as_ref().err().map(|error| format!("{}: {error}", settings.to));
+        result.unwrap_or_else(|error| {
             let retry_in = settings.every.min(RETRY_DELAY);
             let (to, advice) = (&settings.to, missing_region(&settings.to));
             tracing::error!(%to, error, advice, ?retry_in, "a scheduled backup has failed: check backup.to");
@@ -130,19 +144,19 @@ impl Schedule {
     ) -> anyhow::Result<Duration> {
         let (folder, escaped) = Folder::open(&settings.to, unfinished)?;
         let cluster_id = self.identity.cluster_id().context("there is no cluster")?;
-        let (ending, now_ms) = (format!("-{cluster_id}.backup"), self.clock.wall_unix_ms());
+        let now_ms = self.clock.wall_unix_ms();
         let now = Timestamp::from_millisecond(now_ms.try_into()?)?;
         let in_escaped = match &escaped {
             // The right to list is usually only for the folder as it is written.
-            Some(escaped) => backups(escaped, &ending, now).await.unwrap_or_else(|error| {
-                let error = format!("{error:#}");
+            Some(escaped) => backups(escaped, &cluster_id, now).await.unwrap_or_else(|error| {
+                let error = describe(&error);
                 tracing::info!(folder = %escaped.path, error, "cannot look for backups of earlier versions");
                 Vec::new()
             }),
             None => Vec::new(),
         };
         let escaped = escaped.as_ref().filter(|_| !in_escaped.is_empty());
-        let (mut earlier, unlisted) = match backups(&folder, &ending, now).await {
+        let (mut earlier, unlisted) = match backups(&folder, &cluster_id, now).await {
             Ok(listed) => (listed, None),
             Err(error) if is_foreign_key(&error) || escaped.is_some() => (Vec::new(), Some(error)),
             Err(error) => return Err(error),
@@ -157,7 +171,7 @@ impl Schedule {
                 return Ok(left);
             }
         }
-        let name = format!("{BEGINNING}{}{ending}", now.strftime(TIME_IN_NAME));
+        let name = name::format(now, &cluster_id);
         let (written, leases) = self.write(&folder, escaped, &name, &cluster_id, now_ms).await?;
         self.metrics.last_success.set(now.as_second());
         tracing::info!(to = %settings.to, name, leases, "backup written");
@@ -201,7 +215,7 @@ impl Schedule {
         match write(folder).await {
             Ok(written) => Ok(written),
             Err(error) => {
-                let error = format!("{error:#}");
+                let error = describe(&error);
                 let folder = &folder.path;
                 tracing::warn!(%folder, error, "cannot write to this folder: trying the one with the escaped name");
                 write(escaped).await
@@ -210,19 +224,14 @@ impl Schedule {
     }
 }
 
-/// Returns the times and the names of the scheduled backups in a folder whose names have this ending.
+/// Returns the times and the names of a cluster's scheduled backups in a folder.
 async fn backups<'a>(
     folder: &'a Folder,
-    ending: &str,
+    cluster_id: &str,
     now: Timestamp,
 ) -> anyhow::Result<Vec<(Timestamp, String, &'a Folder)>> {
-    let known = folder.names().await?.into_iter().filter_map(|name| Some((time_of(&name, ending)?, name, folder)));
+    let time_of = |name: &str| name::parse(name).filter(|(_, id)| *id == cluster_id).map(|(time, _)| time);
+    let known = folder.names().await?.into_iter().filter_map(|name| Some((time_of(&name)?, name, folder)));
     // A backup from a wrong clock's future would put off all others, and then outlive them.
     Ok(known.filter(|(time, ..)| *time <= now).collect())
-}
-
-/// Returns the time in the name of a backup. `None`: the file is no scheduled backup of this cluster.
-fn time_of(name: &str, ending: &str) -> Option<Timestamp> {
-    let time = name.strip_prefix(BEGINNING)?.strip_suffix(ending)?;
-    Offset::UTC.to_timestamp(DateTime::strptime(TIME_IN_NAME, time).ok()?).ok()
 }

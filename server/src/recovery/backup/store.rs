@@ -2,12 +2,12 @@
 //!
 //! A place may have files of others with any names. They are never touched, and never keep a backup from being taken.
 
-use std::{fs, io::Write, path::PathBuf, sync::Arc};
+use std::{fs, io::Write, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::TryStreamExt as _;
 use object_store::{
     ClientConfigKey, Error, ObjectStore, ObjectStoreExt as _, RetryConfig,
-    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey},
+    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum},
     buffered::BufWriter,
     list::{PaginatedListOptions, PaginatedListStore as _},
     local::LocalFileSystem,
@@ -17,12 +17,13 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::{
     Pieces,
+    name::BEGINNING,
     upload::{self, PART_TIMEOUT, Unfinished},
 };
 use crate::config::BackupTarget;
 
-/// The beginning of the name of every scheduled backup.
-pub(super) const BEGINNING: &str = "tenure-";
+/// The longest time for a download. A stalled one ends much earlier.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_hours(24);
 /// The greatest number of pages of a listing, each of which has up to 1,000 keys.
 const MAX_PAGES: usize = 10_000;
 
@@ -36,10 +37,10 @@ pub(super) struct Folder {
 #[derive(Clone)]
 enum Place {
     Directory(PathBuf),
-    /// A bucket. `patient` is its client for the requests that carry a backup.
+    /// A bucket. Uploads and downloads each have a client with their own time limits.
     S3 {
         store: AmazonS3,
-        patient: AmazonS3,
+        builder: Box<AmazonS3Builder>,
         unfinished: Arc<Unfinished>,
     },
 }
@@ -71,10 +72,8 @@ impl Folder {
                     .with_retry(retry);
                 // Some stores lack DeleteObjects, which the library would use even for one key.
                 let store = builder.clone().with_disable_bulk_delete(true).build()?;
-                let timeout = std::env::var("AWS_TIMEOUT").unwrap_or_else(|_| format!("{}s", PART_TIMEOUT.as_secs()));
-                let patient =
-                    builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), timeout).build()?;
-                let place = Place::S3 { store: store.clone(), patient, unfinished: Arc::clone(unfinished) };
+                let place =
+                    Place::S3 { store: store.clone(), builder: Box::new(builder), unfinished: Arc::clone(unfinished) };
                 let folder = |path| Self { store: Arc::new(store.clone()), path, place: place.clone() };
                 // No URL can have `..` or a control character as it is.
                 let parts = prefix.split('/').map(|part| PathPart::parse(part).unwrap_or_else(|_| part.into()));
@@ -122,10 +121,10 @@ impl Folder {
     /// Stores a file, which gets its name only when it is whole.
     pub(super) async fn upload(&self, name: &str, mut pieces: Pieces) -> anyhow::Result<()> {
         let path = self.path.clone().join(name);
-        if let Place::S3 { store, patient, unfinished } = &self.place {
+        if let Place::S3 { store, builder, unfinished } = &self.place {
             // An attempt that runs out of time does not reach the second call.
             unfinished.abort(store).await;
-            let sent = upload::send(patient, &path, pieces, unfinished).await;
+            let sent = upload::send(&for_uploads(builder)?, &path, pieces, unfinished).await;
             if sent.is_err() {
                 unfinished.abort(store).await;
             }
@@ -150,7 +149,7 @@ impl Folder {
     pub(super) async fn download(&self, name: &str, to: &mut impl Write) -> anyhow::Result<()> {
         let path = self.path.clone().join(PathPart::parse(name)?);
         let response = match &self.place {
-            Place::S3 { patient, .. } => patient.get(&path).await?,
+            Place::S3 { builder, .. } => for_downloads(builder)?.get(&path).await?,
             Place::Directory(_) => self.store.get(&path).await?,
         };
         let mut chunks = response.into_stream();
@@ -167,6 +166,40 @@ impl Folder {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// Sets a time limit to `AWS_TIMEOUT`, or else to `default`.
+fn with_limit(builder: &AmazonS3Builder, key: ClientConfigKey, default: Duration) -> AmazonS3Builder {
+    let limit = std::env::var("AWS_TIMEOUT").unwrap_or_else(|_| format!("{}s", default.as_secs()));
+    builder.clone().with_config(AmazonS3ConfigKey::Client(key), limit)
+}
+
+/// A bucket with Object Lock takes no upload without a checksum, so there is one unless the operator says otherwise.
+fn for_uploads(builder: &AmazonS3Builder) -> object_store::Result<AmazonS3> {
+    let builder = with_limit(builder, ClientConfigKey::Timeout, PART_TIMEOUT);
+    let is_off =
+        std::env::var("AWS_REQUEST_CHECKSUM_CALCULATION").is_ok_and(|it| it.eq_ignore_ascii_case("when_required"));
+    if is_off || builder.get_config_value(&AmazonS3ConfigKey::Checksum).is_some() {
+        return builder.build();
+    }
+    builder.with_checksum_algorithm(Checksum::SHA256).build()
+}
+
+/// A download is one request, which goes on while bytes arrive, and resumes after an interruption.
+fn for_downloads(builder: &AmazonS3Builder) -> object_store::Result<AmazonS3> {
+    with_limit(builder, ClientConfigKey::ReadTimeout, Duration::from_secs(30))
+        .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), format!("{}s", DOWNLOAD_TIMEOUT.as_secs()))
+        .with_retry(RetryConfig { max_retries: 5, retry_timeout: DOWNLOAD_TIMEOUT, ..RetryConfig::default() })
+        .build()
+}
+
+/// Describes an error of a store in one line. A rejection can go on to quote the request, with its session token.
+pub(super) fn describe(error: &anyhow::Error) -> String {
+    // The errors of a store repeat most of their causes, but not always the last one.
+    let add = |text: String, cause: String| if text.contains(&cause) { text } else { format!("{text}: {cause}") };
+    let text = error.chain().map(ToString::to_string).reduce(add).unwrap_or_default();
+    let text = text.split_inclusive("</Message>").next().unwrap_or_default();
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// Tells whether a listing has failed only because the library cannot read the name of a key.

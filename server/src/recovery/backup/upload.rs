@@ -10,7 +10,7 @@ use object_store::{
 };
 use parking_lot::Mutex;
 
-use super::Pieces;
+use super::{Pieces, store::describe};
 
 /// The size of every part but the last. Some stores demand that they are equal.
 const PART_BYTES: usize = 10 << 20;
@@ -43,8 +43,9 @@ impl Unfinished {
             match store.abort_multipart(&path, &id).await {
                 Ok(()) | Err(Error::NotFound { .. }) => self.remove(&id),
                 Err(error) => {
+                    let error = describe(&error.into());
                     tracing::warn!(
-                        %path, upload = id, %error,
+                        %path, upload = id, error,
                         "the parts of a failed backup remain in the store, and the next backup tries again to abort \
                          them: check the permission s3:AbortMultipartUpload, and give the bucket a lifecycle rule"
                     );

@@ -13,6 +13,7 @@ use crate::{
     base::clock::Clock,
     cluster::consensus::LeadershipWatch,
     config::{Config, ConfigFile, Settings},
+    recovery::backup::BackupMetrics,
     storage::{
         disk::{SharedDisk, run_blocking},
         reload::{RejectedFiles, without_secrets},
@@ -28,6 +29,7 @@ struct FileCheck {
     config: Config,
     access: Option<Access>,
     rejected: RejectedFiles,
+    backups: BackupMetrics,
     leadership: LeadershipWatch,
     clock: Arc<dyn Clock>,
     disk: SharedDisk,
@@ -45,6 +47,7 @@ impl Replica {
             config: self.config.clone(),
             access: self.access.clone(),
             rejected: self.reloader.rejected.clone(),
+            backups: self.backups.clone(),
             leadership: self.consensus.leadership(),
             clock: Arc::clone(&self.clock),
             disk: Arc::clone(&self.disk),
@@ -58,7 +61,12 @@ impl FileCheck {
     async fn report(self: Arc<Self>) -> FileReport {
         let public = |text: String| without_secrets(&text).chars().take(MAX_MESSAGE_CHARS).collect::<String>();
         let rejected = self.rejected.list().into_iter().map(|error| public(error.message)).collect();
-        FileReport { rejected, restart_problem: self.restart_problem().await.map(public).unwrap_or_default() }
+        FileReport {
+            rejected,
+            backup_age_seconds: self.backups.age(self.clock.wall_unix_ms()),
+            backup_failure: self.backups.failure().map(public).unwrap_or_default(),
+            restart_problem: self.restart_problem().await.map(public).unwrap_or_default(),
+        }
     }
 
     async fn restart_problem(self: Arc<Self>) -> Option<String> {
@@ -88,14 +96,9 @@ impl FileCheck {
         let config = reading.await??.map_or_else(|| self.config.clone(), |settings| settings.config);
         let node_id = self.config.node_id;
         anyhow::ensure!(config.node_id == node_id, "its configuration now has node_id = {}", config.node_id);
-        let has_kube = config.front_proxy.is_some();
-        let certificates = Certificates::load(&config, has_kube, &self.clock, &self.disk, None).await?;
-        let rejected = self.rejected.list();
+        let (has_kube, data_dir) = (config.front_proxy.is_some(), Some(&*self.config.data_dir));
+        let certificates = Certificates::load(&config, has_kube, data_dir, &self.clock, &self.disk, None).await?;
         for tls in certificates.different() {
-            // A start accepts some revocation lists that a reload rejects, and would lose revocations with them.
-            if let Some(error) = rejected.iter().find(|error| tls.revocation_file() == Some(&error.file)) {
-                anyhow::bail!("{}: {error}", tls.section());
-            }
             self.leadership.current().nodes.keys().for_each(|member| tls.has_met(*member));
             tls.check_for_peers().context(tls.section())?;
             if let Some(fault) = tls.fault_of_certificate() {

@@ -219,7 +219,8 @@ impl Replica {
             environment;
         let runtimes = Vec::from_iter([Handle::current()].into_iter().chain(clients.clone()).chain(handshakes.clone()));
         let locked = LockedDataDir::read(&config, &disk, fresh_replica_id).await?;
-        let certificates = Certificates::load(&config, sockets.kube.is_some(), &clock, &disk, handshakes).await?;
+        let (has_kube, data_dir) = (sockets.kube.is_some(), Some(&*config.data_dir));
+        let certificates = Certificates::load(&config, has_kube, data_dir, &clock, &disk, handshakes).await?;
         let peers = Peers::new(Arc::clone(&connector), locked.identity.clone(), config.raft)
             .secured_by(certificates.peer.clone())
             .with_spares_for(ports.peer.rules.connections);
@@ -227,6 +228,7 @@ impl Replica {
             migration::check_members(&config, &locked.identity, &peers, members).await?;
         }
         let OpenedDataDir { locked, history, log, restored } = locked.open(&config, &disk, Arc::clone(&clock)).await?;
+        certificates.store_lists(&disk).await?;
         let LockedDataDir { identity, table, progress, recovered, .. } = locked;
         let watches = WatchHub::new(config.limits.watch_queue);
         let waiting = WaiterRegistry::new(SessionId(rng.random()));
@@ -386,6 +388,7 @@ impl Replica {
             ports: ports.all(),
             certificates: self.certificates.different().collect(),
             access: self.access.clone(),
+            has_console: self.config.operations.console.mode != crate::config::ConsoleMode::Off,
             rejected_files: self.reloader.rejected.clone(),
             history: self.history.clone(),
             open_files: descriptors.open,

@@ -1,6 +1,6 @@
 //! The ports of a replica: how many connections each of them takes, and with which certificates.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use anyhow::Context as _;
 use futures::{FutureExt as _, StreamExt as _};
@@ -24,7 +24,7 @@ use crate::{
         tls::{PortTls, TlsRole},
     },
     storage::{
-        disk::{SharedDisk, SystemDisk},
+        disk::{SharedDisk, SystemDisk, run_blocking},
         reload::Reloadable as _,
     },
 };
@@ -42,6 +42,7 @@ impl Certificates {
     pub(super) async fn load(
         config: &Config,
         has_kube: bool,
+        data_dir: Option<&Path>,
         clock: &Arc<dyn Clock>,
         disk: &SharedDisk,
         handshakes: Option<Handle>,
@@ -49,7 +50,8 @@ impl Certificates {
         let load = async |settings: Option<&TlsSettings>, role: TlsRole, handshakes: Option<Handle>| {
             let Some(settings) = settings else { return Ok(None) };
             let front_proxy = config.front_proxy.clone().filter(|_| role == TlsRole::Kube);
-            let loading = PortTls::load(settings.clone(), front_proxy, role, Arc::clone(clock), disk, handshakes);
+            let loading =
+                PortTls::load(settings.clone(), front_proxy, role, data_dir, Arc::clone(clock), disk, handshakes);
             loading.await.map(Some).context(role.section())
         };
         let security = &config.security;
@@ -64,6 +66,14 @@ impl Certificates {
             config.initial_members.iter().for_each(|(member, _)| peer.has_met(*member));
         }
         Ok(certificates)
+    }
+
+    /// Stores the revocation lists that were loaded, before any port relies on them.
+    pub(super) async fn store_lists(&self, disk: &SharedDisk) -> anyhow::Result<()> {
+        for tls in self.different() {
+            run_blocking(&**disk, move || tls.store_lists()).await??;
+        }
+        Ok(())
     }
 
     /// Returns the certificates of each port.
@@ -84,7 +94,7 @@ impl Certificates {
 /// The error with which a replica would refuse to start, or to take these files while it runs.
 pub async fn check_files(config: &Config) -> anyhow::Result<()> {
     let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
-    for tls in Certificates::load(config, config.front_proxy.is_some(), &clock, &disk, None).await?.different() {
+    for tls in Certificates::load(config, config.front_proxy.is_some(), None, &clock, &disk, None).await?.different() {
         tls.check_for_peers().and_then(|()| tls.require_trusted_list()).context(tls.section())?;
         tls.warn();
     }

@@ -5,6 +5,7 @@ use rustix::process::Signal;
 use tenure_tests::{Cluster, wait::eventually};
 
 use crate::{
+    defaults::{by, with_users},
     openssl::{AUTHORITY, DAY, HOUR, member, secured, shell, sign},
     operator::{logged, metric, says, tenure, tenured},
 };
@@ -122,10 +123,60 @@ async fn revocation_lists_of_openssl_revoke_in_each_version() -> anyhow::Result<
         openssl ca -config ca.cnf -gencrl -crlexts delta -out ca.crl";
     shell(cluster.dir(), delta).await?;
     says(&tenured(&cluster, CHECK, 1).await?, "it is a delta list")?;
+    shell(cluster.dir(), "openssl ca -config ca.cnf -gencrl -md sha1 -out ca.crl").await?;
+    says(&tenured(&cluster, CHECK, 1).await?, "such as SHA-1")?;
     shell(cluster.dir(), "mkdir other").await?;
     sign(&cluster.dir().join("other"), "ca", "ca", [-HOUR, DAY], AUTHORITY).await?;
     shell(cluster.dir(), "cd other; openssl ca -config ca.cnf -gencrl -out ../ca.crl").await?;
     says(&tenured(&cluster, CHECK, 1).await?, "has a revocation list that no CA in")?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn list_beside_the_ca_file_revokes_for_good_however_it_spells_its_issuer() -> anyhow::Result<()> {
+    let mut cluster = with_users("default-list", 1, "").await?;
+    cluster.replicas[0].spawn()?;
+    by(&cluster, "app", "whoami", 0).await?;
+    let lists = "openssl ca -config ca.cnf -gencrl -crl_lastupdate 20200101000000Z -out older.crl
+        printf '[req]\\ndistinguished_name=n\\nstring_mask=nombstr\\n[n]\\n' > printable.cnf
+        openssl req -config printable.cnf -new -x509 -key ca.key -subj /CN=ca -out printable.pem
+        openssl ca -config ca.cnf -revoke app.pem
+        openssl ca -config ca.cnf -cert printable.pem -gencrl -out ca.crl";
+    shell(cluster.dir(), lists).await?;
+    cluster.replicas[0].signal(Signal::HUP)?;
+    by(&cluster, "app", "whoami --timeout 1s", 3).await?;
+    for change in ["mv older.crl ca.crl", "rm ca.crl"] {
+        ensure!(cluster.replicas[0].terminate().await?.success());
+        shell(cluster.dir(), change).await?;
+        cluster.replicas[0].spawn()?;
+        by(&cluster, "admin", "whoami", 0).await?;
+        eventually(async || says(&by(&cluster, "admin", "cluster health", 1).await?, "lacks revocations")).await?;
+        by(&cluster, "app", "whoami --timeout 1s", 3).await?;
+    }
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn list_without_a_key_id_does_not_erase_that_of_another_unknown_ca_with_its_name() -> anyhow::Result<()> {
+    let mut cluster = with_users("same-name", 1, "").await?;
+    for folder in ["a", "b"] {
+        let dir = cluster.dir().join(folder);
+        shell(cluster.dir(), &format!("mkdir {folder}; cp ca.pem ca.key {folder}")).await?;
+        sign(&dir, "ca", "same", [-HOUR, DAY], AUTHORITY).await?;
+        sign(&dir, "same", "user", [-HOUR, DAY], "subjectAltName=URI:tenure://prod/user/app").await?;
+        shell(&dir, "cat same.pem >> user.pem").await?;
+    }
+    let lists = "openssl ca -config ca.cnf -gencrl -out root.crl
+        (cd b; openssl ca -config same.cnf -gencrl) > b.crl
+        (cd a; openssl ca -config same.cnf -revoke user.pem
+         openssl ca -config same.cnf -gencrl -crl_lastupdate 20200101000000Z) | cat root.crl - b.crl > ca.crl";
+    for change in [lists, "cat root.crl b.crl > ca.crl", "cp root.crl ca.crl"] {
+        shell(cluster.dir(), change).await?;
+        cluster.replicas[0].spawn()?;
+        by(&cluster, "b/user", "whoami", 0).await?;
+        by(&cluster, "a/user", "whoami --timeout 1s", 3).await?;
+        cluster.replicas[0].kill()?;
+    }
     cluster.passed()
 }
 

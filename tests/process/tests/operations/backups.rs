@@ -5,16 +5,15 @@ use std::{fs, sync::Arc};
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use tenure_tests::{
-    Cluster, History, Settings, Tool, api,
+    Cluster, History, Settings, api,
     clock::Rng,
     faketime::{Faketime, Jumps},
-    installed, ports, v1,
+    v1,
     wait::eventually,
     workload::{Ending, Holder, Plan},
 };
-use tokio::process::Command;
 
-use crate::operator::{cluster_id, configure, granted, logged, metric, says, tenure, tenured};
+use crate::operator::{cluster_id, configure, granted, metric, says, tenure, tenured};
 
 /// Kills the cluster, deletes its data, and starts it again from a backup that these replicas get.
 pub(crate) async fn restore(cluster: &mut Cluster, file_and_flags: &str, to: &[u64]) -> anyhow::Result<()> {
@@ -195,71 +194,8 @@ async fn schedule_outlives_a_failure_and_a_raft_leader_and_deletes_only_its_own_
         let mut names: Vec<_> = fs::read_dir(&dir)?.flatten().map(|file| file.file_name()).collect();
         names.sort();
         ensure!(names.len() == 3 && names[0] == foreign, "{names:?}");
-        tenured(&cluster, &format!("check --backup backups/{}", names[2].display()), 0).await
+        says(&tenured(&cluster, "check --backup backups", 0).await?, &format!("{} is sound", names[2].display()))
     })
     .await?;
-    cluster.passed()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scheduled_backup_in_an_s3_store_restores_a_cluster() -> anyhow::Result<()> {
-    let bin = installed::from_conda_forge("rclone")?;
-    let (mut cluster, port) = (Cluster::prepare("s3", Settings::one())?, ports::find()?);
-    fs::create_dir_all(cluster.dir().join("store/bucket/prod"))?;
-    let mut rclone = Command::new(bin.join("rclone"));
-    rclone.current_dir(cluster.dir()).args([
-        "serve",
-        "s3",
-        "store",
-        "--auth-key",
-        "test-id,test-secret",
-        "--addr",
-        &port.addr(),
-    ]);
-    configure(&cluster, "[backup]\nevery = '2s'\nkeep = 1\nto = 's3://bucket/prod'\n")?;
-    let endpoint = format!("http://{}", port.addr());
-    let variables = [
-        ("AWS_ENDPOINT", &*endpoint),
-        ("AWS_ALLOW_HTTP", "true"),
-        ("AWS_ACCESS_KEY_ID", "test-id"),
-        ("AWS_SECRET_ACCESS_KEY", "test-secret"),
-        ("NO_PROXY", "127.0.0.1"),
-    ];
-    cluster.replicas[0].env = variables.map(|(name, value)| (name.into(), value.into())).into();
-    cluster.start_all().await?;
-    // A file above 10 MiB is sent in parts.
-    for n in 0..400 {
-        let annotations = [("text".to_owned(), "x".repeat(15_000))].into();
-        cluster
-            .api()
-            .lease
-            .put(v1::PutRequest { name: format!("large-{n}"), annotations, ..Default::default() })
-            .await?;
-    }
-    logged(&cluster.replicas[0], "a scheduled backup has failed").await?;
-    let _store = Tool::spawn(rclone)?;
-    more_backups(&cluster, 2).await?;
-    eventually(async || {
-        let files: Vec<_> = fs::read_dir(cluster.dir().join("store/bucket/prod"))?.flatten().collect();
-        ensure!(files.len() == 1 && fs::copy(files[0].path(), cluster.dir().join("file"))? > 10 << 20, "{files:?}");
-        tenured(&cluster, "check --backup file", 0).await
-    })
-    .await?;
-    cluster.kill_all()?;
-    cluster.replicas[0].wipe()?;
-    let mut names =
-        Vec::from_iter(fs::read_dir(cluster.dir().join("store/bucket/prod"))?.flatten().map(|file| file.file_name()));
-    // The replica may have been killed while it wrote a newer one.
-    names.sort();
-    for (name, exists) in [("missing".into(), false), (names.remove(0), true)] {
-        let output = std::process::Command::new(tenure_tests::binaries::tenured()?)
-            .args(["restore", &format!("s3://bucket/prod/{}", name.display()), "--config", "node-1.toml"])
-            .current_dir(cluster.dir())
-            .envs(variables)
-            .output()?;
-        ensure!(output.status.success() == exists, "{output:?}");
-    }
-    cluster.start_all().await?;
-    cluster.api().get("default", "large-399").await?;
     cluster.passed()
 }

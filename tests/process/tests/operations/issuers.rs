@@ -14,11 +14,12 @@ const BASE64: &str = "url() { openssl base64 -A | tr +/ -_ | tr -d =; }";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_without_an_algorithm_verifies_the_tokens_of_each_section_of_its_issuer() -> anyhow::Result<()> {
-    let issuer = "[[security.client.jwt]]\nissuer = 'https://id.test'\njwks = 'DIR/keys.json'";
+    let issuer = "[[security.client.jwt]]\nissuer = 'https://id.test'\njwks = 'DIR/keys.json'\nprefix = 'id:'";
     let sections = format!(
-        "{issuer}\naudience = 'cli'\nuser = 'email'\n{issuer}\naudience = 'ci'\ngroups = 'realm_access.roles'\n"
+        "client.policy = 'DIR/policy.toml'\n{issuer}\naudience = 'cli'\nuser = 'email'\n{issuer}\naudience = 'ci'\ngroups = 'realm_access.roles'\n"
     );
     let mut cluster = secured("issuers", 1, &sections).await?;
+    fs::write(cluster.dir().join("policy.toml"), crate::rejected_files::POLICY)?;
     // The modulus of a key with 2,048 bits has this place in its DER.
     let key = "openssl genrsa -out issuer.key 2048
         openssl rsa -in issuer.key -RSAPublicKey_out -outform DER | tail -c +10 | head -c 256 | url";
@@ -31,10 +32,11 @@ async fn key_without_an_algorithm_verifies_the_tokens_of_each_section_of_its_iss
     cluster.replicas[0].spawn()?;
 
     for (claims, code, words) in [
-        (r#""aud":"cli","email":"ann@id.test","email_verified":"true""#, 0, "user:ann@id.test"),
+        (r#""aud":"cli","email":"ann@id.test","email_verified":"true""#, 0, "user:id:ann@id.test"),
         (r#""aud":"cli","email":"ann@id.test","email_verified":false"#, 1, "email_verified is not true"),
+        (r#""aud":"cli","email":"ann@id.test""#, 1, "has no claim email_verified"),
         (r#""aud":"elsewhere","sub":"7""#, 1, r#"is not accepted (aud: "elsewhere")"#),
-        (r#""aud":"ci","sub":"7","realm_access":{"roles":["ops"]}"#, 0, "group:ops"),
+        (r#""aud":"ci","sub":"7","realm_access":{"roles":["ops"]}"#, 0, "group:id:ops"),
     ] {
         let token = format!(
             r#"{BASE64}
@@ -54,16 +56,14 @@ async fn key_without_an_algorithm_verifies_the_tokens_of_each_section_of_its_iss
 }
 
 #[tokio::test]
-async fn shared_issuer_without_a_policy_is_warned_of() -> anyhow::Result<()> {
-    let issuer = "[[security.client.jwt]]\nissuer = 'https://token.actions.githubusercontent.com'\naudience = 'tenure'
-        jwks = 'DIR/keys.json'";
-    for (policy, is_warned) in [("", true), ("[security.client]\npolicy = 'DIR/policy.toml'", false)] {
-        let cluster = secured("shared-issuer", 1, &format!("{policy}\n{issuer}")).await?;
-        let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": "A".repeat(43) }] });
-        fs::write(cluster.dir().join("keys.json"), keys.to_string())?;
-        fs::write(cluster.dir().join("policy.toml"), crate::rejected_files::POLICY)?;
-        let checked = tenured(&cluster, "check-config --config node-1.toml", 0).await?;
-        anyhow::ensure!(checked.err.contains("every customer of this issuer") == is_warned, "{checked:?}");
+async fn issuer_needs_a_policy_and_a_prefix() -> anyhow::Result<()> {
+    let issuer = "[[security.client.jwt]]\nissuer = 'https://id.test'\naudience = 'tenure'\njwks = 'DIR/keys.json'";
+    for (lines, key) in [
+        (format!("{issuer}\nprefix = 'id:'"), "`security.client.policy`: must be set"),
+        (format!("client.policy = 'DIR/policy.toml'\n{issuer}"), "`security.client.jwt.prefix`: must be set"),
+    ] {
+        let cluster = secured("issuer-settings", 1, &lines).await?;
+        says(&tenured(&cluster, "check-config --config node-1.toml", 1).await?, key)?;
         cluster.passed()?;
     }
     Ok(())

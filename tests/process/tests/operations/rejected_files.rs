@@ -57,7 +57,7 @@ async fn each_rejected_file_is_reported_until_it_is_repaired() -> anyhow::Result
         ("member-2.key", Some(&*other_key), "key_mismatch"),
         ("ca.crl", Some(""), "invalid"),
         ("policy.toml", Some("[[rule]]"), "invalid"),
-        ("tokens.toml", None, "missing"),
+        ("tokens.toml", Some("[[tokens]]"), "invalid"),
         ("ca.pem", None, "missing"),
     ] {
         let path = cluster.dir().join(name);
@@ -69,9 +69,10 @@ async fn each_rejected_file_is_reported_until_it_is_repaired() -> anyhow::Result
         ensure!(metric(replica, "tenure_files_rejected").await? == 1.0);
         let flags = "--ca trusted.pem --cert admin.pem --key admin.key";
         eventually(async || {
-            let health = tenure(&cluster, &format!("cluster health {flags}"), 0).await?;
+            let health = tenure(&cluster, &format!("cluster health {flags}"), 1).await?;
             let warning = health.out.lines().find(|line| line.starts_with("Warning: node 2 rejected a changed file"));
             ensure!(warning.is_some_and(|line| line.contains(name)), "{health:?}");
+            says(&health, "survives the failure of 1 of its healthy voters")?;
             ensure!(metric(replica, "tenure_ready").await? == 1.0);
             let check = tenure(&cluster, &format!("{CHECK} {flags}"), 1).await?;
             says(&check, "is not safe to restart").and_then(|()| says(&check, name))
@@ -109,16 +110,16 @@ async fn restart_is_not_approved_with_a_bad_configuration_or_audit_path_or_a_rev
     admin(&cluster, CHECK, 0, "One member can be restarted now").await?;
 
     // A rejected file does not matter if the next start does without it.
-    fs::remove_file(cluster.dir().join("tokens.toml"))?;
+    fs::write(cluster.dir().join("tokens.toml"), "[[tokens]]")?;
     reload(&cluster)?;
-    admin(&cluster, CHECK, 1, "tokens.toml: No such file").await?;
+    admin(&cluster, CHECK, 1, "tokens.toml").await?;
     for replica in &cluster.replicas {
         fs::write(
             &replica.config,
             fs::read_to_string(&replica.config)?.replace("tokens = ", "tokens = '/dev/null' } #"),
         )?;
     }
-    admin(&cluster, "cluster health", 0, "node 3 rejected a changed file").await?;
+    admin(&cluster, "cluster health", 1, "node 3 rejected a changed file").await?;
     admin(&cluster, CHECK, 0, "One member can be restarted now").await?;
     let good = fs::read_to_string(config)?;
 

@@ -29,18 +29,24 @@ pub(super) fn texts<'a>(claims: &'a Claims, path: &str) -> Option<Vec<&'a str>> 
     }
 }
 
-/// Refuses a token whose issuer says that nobody has verified the claim that names the user (OpenID Connect Core, 5.1).
+/// Rejects a token whose issuer has not verified the claim that names the user (OpenID Connect Core, 5.1). Many issuers
+/// let an account choose any email address, so an address counts as verified only if the token says so.
 fn check_verified(claims: &Claims, user: &str) -> Result<(), String> {
-    let beside = format!("{user}_verified");
-    for name in [Some(&*beside), user.ends_with("email").then_some("email_verified")].into_iter().flatten() {
-        match find(claims, name) {
-            None | Some(Value::Bool(true)) => {}
-            // Cognito and Apple write it as text.
-            Some(Value::String(text)) if text.eq_ignore_ascii_case("true") => {}
-            Some(_) => return Err(format!("the token's {name} is not true: verify your {user} at the issuer")),
-        }
+    let (beside, is_address) = (format!("{user}_verified"), user.ends_with("email"));
+    let names = [Some(&*beside), is_address.then_some("email_verified")];
+    let marks: Vec<_> = names.into_iter().flatten().filter_map(|name| Some((name, find(claims, name)?))).collect();
+    if is_address && marks.is_empty() {
+        return Err(format!(
+            "the token has no claim email_verified, so its {user} cannot name the user: have the issuer send that \
+             claim, or set security.client.jwt.user to another claim, such as sub"
+        ));
     }
-    Ok(())
+    // Cognito and Apple write it as text.
+    let is_true = |mark: &Value| mark == true || mark.as_str().is_some_and(|text| text.eq_ignore_ascii_case("true"));
+    match marks.into_iter().find(|(_, mark)| !is_true(mark)) {
+        Some((name, _)) => Err(format!("the token's {name} is not true: verify your {user} at the issuer")),
+        None => Ok(()),
+    }
 }
 
 /// Returns the owner of a token, and the time from which it is valid.

@@ -38,18 +38,6 @@ const MAX_VERIFIED: usize = 10_000;
 const MAX_BYTES: usize = 16 << 10;
 /// The greatest number of characters of a claim that an error repeats.
 const MAX_QUOTED_CHARS: usize = 200;
-/// Issuers whose every customer can get a token for any audience.
-const SHARED_ISSUERS: [&str; 5] = [
-    "token.actions.githubusercontent.com",
-    "gitlab.com",
-    "accounts.google.com",
-    "app.terraform.io",
-    "agent.buildkite.com",
-];
-
-pub(super) fn is_shared_issuer(issuer: &str) -> bool {
-    SHARED_ISSUERS.contains(&issuer.trim_start_matches("https://").trim_end_matches('/'))
-}
 
 /// Quotes a claim of a token whose signature was not verified.
 fn quoted(claim: Option<&Value>) -> String {

@@ -1,15 +1,14 @@
 //! The keys that were last fetched from an issuer, kept in the data directory for the next start.
 
 use std::{
-    fs::{self, File},
-    io::{self, Write as _},
+    fs, io,
     path::{Path, PathBuf},
 };
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::{api::access::jwt::read_keys, config::JwtIssuer};
+use crate::{api::access::jwt::read_keys, config::JwtIssuer, storage::small_file};
 
 /// The age in seconds up to which a start uses stored keys. An issuer may have withdrawn older ones long ago.
 pub(super) const MAX_AGE: u64 = 7 * 24 * 3_600;
@@ -51,14 +50,7 @@ impl KeyFile {
     }
 
     pub(super) fn store(&self, key_set: String, fetched_at: u64) -> io::Result<()> {
-        let dir = self.0.parent().unwrap_or(&self.0);
-        fs::create_dir_all(dir)?;
-        let new = self.0.with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec(&Content { format: FORMAT, fetched_at, key_set })?)?;
-        file.sync_all()?;
-        fs::rename(new, &self.0)?;
-        File::open(dir)?.sync_all()
+        small_file::replace(&self.0, &serde_json::to_vec(&Content { format: FORMAT, fetched_at, key_set })?)
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -157,6 +157,7 @@ impl Replica {
         let settings = ClientSecurity {
             tls: None,
             policy: None,
+            admin_certificate: None,
             tokens: None,
             jwt: vec![issuer],
             max_connection_age: REFRESH_INTERVAL,
@@ -340,7 +341,7 @@ async fn restart_uses_the_stored_keys_up_to_their_age_limit() {
 
 #[test]
 fn audiences_share_one_key_set_and_invented_keys_take_bounded_memory() {
-    let section = "issuer = 'i'\naudience = 'a'\njwks = 'http://127.0.0.1/keys'";
+    let section = "issuer = 'i'\naudience = 'a'\nprefix = ''\njwks = 'http://127.0.0.1/keys'";
     let first: JwtIssuer = toml::from_str(section).expect("a section");
     let sets = KeySets::new(&[first.clone(), JwtIssuer { audience: "b".into(), ..first }], None, 0);
     assert_eq!(sets.different.len(), 1);

@@ -42,14 +42,13 @@ async fn tokens_are_rejected_until_their_file_appears() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn tokens_file_that_disappears_is_an_error_and_forbids_a_restart() -> anyhow::Result<()> {
+async fn tokens_file_that_disappears_revokes_its_tokens() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
-    let settings = client_settings(dir.path());
-    let access = load(settings.clone()).await?;
-    Access::check_restart(&settings, Some(&access))?;
+    let access = load(client_settings(dir.path())).await?;
+    access.owner_of_token("tnr_ci")?;
     fs::remove_file(dir.path().join("tokens.toml"))?;
-    assert!(access.read().iter().any(Result::is_err));
-    assert!(Access::check_restart(&settings, Some(&access)).is_err());
+    access.read().into_iter().try_for_each(|part| access.apply(&part?))?;
+    assert_eq!(access.owner_of_token("tnr_ci").map_err(|status| status.code()), Err(Code::Unauthenticated));
     Ok(())
 }
 
@@ -71,10 +70,9 @@ async fn other_file_errors_prevent_the_start() -> anyhow::Result<()> {
     let valid = client_settings(dir.path());
     let missing = Some(dir.path().join("missing.toml"));
     for (fault, settings) in [
-        ("missing policy", ClientSecurity { policy: missing.clone(), ..valid.clone() }),
+        ("missing policy", ClientSecurity { policy: missing, ..valid.clone() }),
         ("unreadable tokens", ClientSecurity { tokens: Some(dir.path().to_owned()), ..valid.clone() }),
-        ("invalid tokens", ClientSecurity { tokens: valid.policy.clone(), ..valid.clone() }),
-        ("no certificates", ClientSecurity { tokens: missing, tls: None, ..valid }),
+        ("invalid tokens", ClientSecurity { tokens: valid.policy.clone(), ..valid }),
     ] {
         assert!(load(settings).await.is_err(), "{fault}");
     }

@@ -111,6 +111,7 @@ fn security(authority: &Authority, dir: &Path) -> Security {
     let client = ClientSecurity {
         tls: Some(tls.clone()),
         policy: Some(policy),
+        admin_certificate: None,
         tokens: Some(tokens),
         jwt: Vec::new(),
         max_connection_age: Duration::from_secs(3600),

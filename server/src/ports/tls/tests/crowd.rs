@@ -21,7 +21,7 @@ impl Crowd {
         let client = authority.member(1, TlsMode::Require).await;
         let settings = authority.settings("tenure://prod/member/2", TlsMode::Require);
         let disk = SystemDisk::shared();
-        let loading = PortTls::load(settings, None, TlsRole::Peer(2), SystemClock::shared(), &disk, pool);
+        let loading = PortTls::load(settings, None, TlsRole::Peer(2), None, SystemClock::shared(), &disk, pool);
         let server = loading.await.expect("the files are in order");
         Self { client, server, serving: JoinSet::new() }
     }

@@ -88,7 +88,10 @@ fn every_damaged_revocation_list_is_refused() {
         pem::objects(authority.revoke(&[&revoked], 2100).as_bytes()).unwrap();
     let [authorities, revoked] = [&authority.pem, &revoked].map(|text| pem::objects(text.as_bytes()).unwrap());
     let settings = authority.settings("tenure://prod/member/1", TlsMode::Require);
-    let read = |der: &[u8]| Revocations::default().update(der, Path::new("crl"), &settings, &authorities);
+    let read = |der: &[u8]| {
+        let update = Revocations::default().with_file(reload::parse_lists(Some(der), Path::new("crl"))?, &authorities);
+        update.check(&settings).map(|()| update)
+    };
     assert!(read(&list[0]).unwrap().revocations.include_any(&revoked));
     for at in 0..list[0].len() {
         assert!(read(&list[0][..at]).is_err(), "cut at {at}");

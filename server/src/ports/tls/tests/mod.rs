@@ -56,7 +56,10 @@ impl Authority {
 
     /// Signs a certificate with this URI. Returns the texts of the certificate and of the key.
     pub(crate) fn sign(&self, uri: &str, valid: bool) -> (String, String) {
-        let mut params = CertificateParams::default();
+        self.sign_with(CertificateParams::default(), uri, valid)
+    }
+
+    fn sign_with(&self, mut params: CertificateParams, uri: &str, valid: bool) -> (String, String) {
         params.subject_alt_names =
             vec![SanType::URI(uri.try_into().unwrap()), SanType::DnsName("localhost".try_into().unwrap())];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -69,6 +72,7 @@ impl Authority {
 
     /// Signs a list that revokes these certificates, and that is to be replaced in this year.
     pub(crate) fn revoke(&self, certificates: &[&str], next_update: i32) -> String {
+        static NUMBER: AtomicU64 = AtomicU64::new(1);
         let revoked = |pem: &&str| {
             let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
             let serial = webpki::EndEntityCert::try_from(&certificate).unwrap().serial().to_vec();
@@ -82,7 +86,7 @@ impl Authority {
         let list = CertificateRevocationListParams {
             this_update: rcgen::date_time_ymd(2020, 1, 1),
             next_update: rcgen::date_time_ymd(next_update, 1, 1),
-            crl_number: SerialNumber::from(1_u64),
+            crl_number: SerialNumber::from(NUMBER.fetch_add(100, Ordering::Relaxed)),
             issuing_distribution_point: None,
             revoked_certs: certificates.iter().map(revoked).collect(),
             key_identifier_method: KeyIdMethod::Sha256,
@@ -116,8 +120,12 @@ pub(super) async fn load(settings: TlsSettings, role: TlsRole) -> PortTls {
 
 /// Loads files. Returns what is wrong with them.
 pub(super) async fn try_load(settings: TlsSettings, role: TlsRole) -> Result<PortTls, String> {
+    load_in(None, settings, role).await
+}
+
+async fn load_in(data_dir: Option<&Path>, settings: TlsSettings, role: TlsRole) -> Result<PortTls, String> {
     let disk = SystemDisk::shared();
-    let loaded = PortTls::load(settings, None, role, SystemClock::shared(), &disk, None).await;
+    let loaded = PortTls::load(settings, None, role, data_dir, SystemClock::shared(), &disk, None).await;
     loaded.map_err(|error| format!("{error:#}"))
 }
 

@@ -9,6 +9,7 @@ struct Port {
     revoked: PortTls,
     /// The list that revokes that member.
     list: String,
+    data_dir: TempDir,
 }
 
 impl Port {
@@ -17,7 +18,10 @@ impl Port {
         let stolen = settings(root, signer, 1);
         let list = signer.revoke(&[&fs::read_to_string(&stolen.cert).unwrap()], 2100);
         let own = TlsSettings { crl: Some(root.file("ca.crl", &list)), ..settings(root, signer, 2) };
-        Self { tls: load(own, TlsRole::Peer(2)).await, revoked: load(stolen, TlsRole::Peer(1)).await, list }
+        let (tls, revoked) = (load(own, TlsRole::Peer(2)).await, load(stolen, TlsRole::Peer(1)).await);
+        let mut port = Self { tls, revoked, list, data_dir: tempfile::tempdir().unwrap() };
+        port.restart().await;
+        port
     }
 
     /// Reloads all files, and returns the faults of those that were rejected.
@@ -27,7 +31,7 @@ impl Port {
     }
 
     fn put_lists(&self, lists: &[&str]) -> Vec<Fault> {
-        fs::write(self.tls.0.settings.crl.as_ref().unwrap(), lists.concat()).unwrap();
+        fs::write(self.tls.0.settings.revocation_file(), lists.concat()).unwrap();
         self.reload()
     }
 
@@ -44,7 +48,8 @@ impl Port {
     }
 
     async fn restart(&mut self) {
-        self.tls = load(self.tls.0.settings.clone(), TlsRole::Peer(2)).await;
+        self.tls = load_in(Some(self.data_dir.path()), self.tls.0.settings.clone(), TlsRole::Peer(2)).await.unwrap();
+        self.tls.store_lists().unwrap();
     }
 
     async fn admits(&self, member: &PortTls) -> bool {
@@ -99,7 +104,8 @@ async fn revocations_outlast_the_intermediate_that_the_replica_used() {
     assert_eq!(port.put_certificate_of(&new), []);
     assert!(port.admits(&other).await && !port.admits(&port.revoked).await);
 
-    assert_eq!(port.put_lists(&[&new.revoke(&[], 2100)]), [Fault::Incomplete]);
+    assert_eq!(port.put_lists(&[&new.revoke(&[], 2100)]), []);
+    port.restart().await;
     assert!(!port.admits(&port.revoked).await);
 
     let stolen_pem = fs::read_to_string(&port.revoked.0.settings.cert).unwrap();
@@ -116,7 +122,71 @@ async fn revocations_outlast_the_intermediate_that_the_replica_used() {
     assert!(port.admits(&other).await && !port.admits(&load(of_new, TlsRole::Peer(4)).await).await);
     assert_eq!(port.put_lists(&[&new_list]), []);
     assert!(!port.admits(&port.revoked).await);
-    assert!(port.tls.current().warnings().concat().contains("must stay in the file"));
+}
+
+#[tokio::test]
+async fn only_a_newer_list_takes_a_revocation_back() {
+    let authority = Authority::new("prod");
+    let older = authority.revoke(&[], 2100);
+    let mut port = Port::start(&authority, &authority).await;
+    assert_eq!(port.put_lists(&[&older]), [Fault::Incomplete]);
+    port.restart().await;
+    assert!(!port.admits(&port.revoked).await && port.reload() == [Fault::Incomplete]);
+
+    fs::remove_file(port.tls.0.settings.revocation_file()).unwrap();
+    port.restart().await;
+    assert!(!port.admits(&port.revoked).await && port.reload() == [Fault::Missing]);
+    let without_setting = TlsSettings { crl: None, ..port.tls.0.settings.clone() };
+    port.tls = load_in(Some(port.data_dir.path()), without_setting, TlsRole::Peer(2)).await.unwrap();
+    assert!(!port.admits(&port.revoked).await && port.reload() == [Fault::Incomplete]);
+
+    assert_eq!(port.put_lists(&[&authority.revoke(&[], 2100)]), []);
+    assert!(port.admits(&port.revoked).await);
+    assert_eq!(port.put_lists(&[&port.list]), []);
+    port.restart().await;
+    assert!(port.admits(&port.revoked).await, "the revocation was in an older list");
+}
+
+#[tokio::test]
+async fn list_that_cannot_be_stored_is_in_force_and_reported() {
+    let authority = Authority::new("prod");
+    let port = Port::start(&authority, &authority).await;
+    assert_eq!(port.put_lists(&[&authority.revoke(&[], 2100)]), []);
+    let obstacle = port.data_dir.path().join("revocation-lists/peer.new");
+    fs::create_dir(&obstacle).unwrap();
+    let stolen = fs::read_to_string(&port.revoked.0.settings.cert).unwrap();
+    assert_eq!(port.put_lists(&[&authority.revoke(&[&stolen], 2100)]), [Fault::NotStored]);
+    assert!(!port.admits(&port.revoked).await);
+    fs::remove_dir(obstacle).unwrap();
+    assert_eq!(port.reload(), []);
+}
+
+#[tokio::test]
+async fn list_revokes_nothing_of_another_ca_with_the_same_name_and_serial_number() {
+    let root = Authority::new("root");
+    for is_trusted in [true, false] {
+        let port = Port::start(&root, &root).await;
+        let make = || if is_trusted { Authority::new("same") } else { intermediate_of(&root, "same") };
+        let (one, other) = (make(), make());
+        let member = async |signer: &Authority| {
+            let mut params = CertificateParams::default();
+            params.serial_number = Some(1.into());
+            let (cert, key) = signer.sign_with(params, "tenure://prod/member/3", true);
+            let files = TlsSettings {
+                cert: signer.file("3.pem", &(cert.clone() + &signer.pem)),
+                key: signer.file("3.key", &key),
+                ca: signer.file("both.pem", &(root.pem.clone() + &signer.pem)),
+                ..settings(&root, &root, 3)
+            };
+            (cert, load(files, TlsRole::Peer(3)).await)
+        };
+        let ((stolen, of_one), (_, of_other)) = (member(&one).await, member(&other).await);
+        if is_trusted {
+            assert_eq!(port.put_authorities(&[&root, &one, &other]), []);
+        }
+        assert_eq!(port.put_lists(&[&port.list, &one.revoke(&[&stolen], 2100), &other.revoke(&[], 2100)]), []);
+        assert!(!port.admits(&of_one).await && port.admits(&of_other).await, "{is_trusted}");
+    }
 }
 
 #[tokio::test]

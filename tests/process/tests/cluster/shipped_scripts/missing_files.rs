@@ -23,7 +23,7 @@ const SETTINGS: [&str; 16] = [
     "[security.client]\ncrl = MISSING",
     "[security.client]\npolicy = MISSING",
     "[security.client]\ntokens = MISSING",
-    "[[security.client.jwt]]\nissuer = 'https://id.test'\naudience = 'tenure'\njwks = MISSING",
+    "client.policy = 'policy.toml'\n[[security.client.jwt]]\nissuer = 'i'\naudience = 'a'\nprefix = 'i:'\njwks = MISSING",
     "[security.front_proxy]\nca = MISSING",
 ];
 
@@ -40,6 +40,7 @@ async fn any_missing_file_is_a_warning_only_where_it_may_arrive_later() -> anyho
     let dir = cluster.dir();
     let config = &cluster.replicas[0].config;
     let valid = fs::read_to_string(config)? + &security_section(dir).await?;
+    fs::write(dir.join("policy.toml"), "role = [{ name = 'r', allow = [{ cluster = ['status'] }] }]")?;
     let missing = format!("{:?}", dir.join("later/file"));
     for setting in SETTINGS {
         fs::write(config, format!("{valid}{}\n", setting.replace("MISSING", &missing)))?;

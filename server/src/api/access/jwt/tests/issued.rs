@@ -49,9 +49,12 @@ fn merged(mut object: Value, more: &Value) -> Value {
 
 /// Reads sections of one issuer, all with the same keys.
 fn issuers(sections: &[&str], keys: &[Value]) -> Result<Issuers, String> {
-    let section = |lines| format!("[[security.client.jwt]]\nissuer = 'https://id.test'\njwks = 'keys'\n{lines}\n");
+    let section = |lines: &&str| {
+        let prefix = if lines.contains("prefix") { "" } else { "prefix = ''" };
+        format!("[[security.client.jwt]]\nissuer = 'https://id.test'\njwks = 'keys'\n{lines}\n{prefix}\n")
+    };
     let top = "node_id = 1\ndata_dir = 'd'\n[security]\ncluster = 'prod'\ncert = 'c'\nkey = 'k'\nca = 'a'\n";
-    let text = top.to_owned() + &sections.iter().map(section).collect::<String>();
+    let text = top.to_owned() + "client.policy = 'p'\n" + &sections.iter().map(section).collect::<String>();
     let settings = Settings::parse(&text, Path::new("x.toml")).map_err(|error| error.to_string())?;
     let (client, keys) = (settings.config.security.client.unwrap(), json!({ "keys": keys }).to_string());
     Issuers::new(client.jwt.iter().map(|issuer| (issuer, Some(&*keys)))).map_err(|error| error.to_string())
@@ -116,7 +119,7 @@ fn every_section_and_audience_of_an_issuer_counts() {
     assert!(of(json!(null)).contains("has no audience"));
     assert!(issuers(&["audience = []"], &keys).unwrap_err().contains("must name at least one audience"));
     let error = issuers(&["audience = 7"], &keys).unwrap_err();
-    assert!(error.contains("line 11") && error.contains("or a list"), "{error}");
+    assert!(error.contains("line 12") && error.contains("or a list"), "{error}");
 }
 
 #[test]
@@ -142,7 +145,11 @@ fn claims_are_found_by_names_and_paths_and_an_address_must_be_verified() {
     for refusal in [json!(false), json!("false"), json!(null), json!(0)].map(address) {
         assert!(refusal.contains("email_verified is not true"), "{refusal}");
     }
-    assert_eq!(of("user = 'email'", json!({ "email": "a@b.test" })), "user:a@b.test");
+    assert!(of("user = 'email'", json!({ "email": "a@b.test" })).contains("has no claim email_verified"));
+    assert_eq!(
+        of("user = 'a.email'", json!({ "a": { "email": "a@b.test", "email_verified": true } })),
+        "user:a@b.test"
+    );
     assert_eq!(of("", json!({ "email_verified": false })), "user:7", "the address does not name the user");
     for (user, flag) in [("phone_number", "phone_number_verified"), ("https://a.test/email", "email_verified")] {
         assert!(of(&format!("user = '{user}'"), json!({ user: "x", flag: false })).contains("is not true"), "{user}");
