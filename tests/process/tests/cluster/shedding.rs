@@ -73,9 +73,8 @@ async fn replica_without_a_quorum_sheds_its_clients_and_waiters_keep_their_place
     let client = Client::builder().endpoints([&api.addr]).request_timeout(Duration::from_secs(4)).build()?;
     let election = client.election("lock").build()?;
     let mut observer = election.observe().await?;
-    let mut patient = election.observe().await?;
-    ensure!(matches!(observer.next_state().await?, LeaderState::Led(_)) && patient.next().await?.is_some());
-    let patient = tokio::spawn(async move { patient.next().await });
+    let mut plain = election.observe().await?;
+    ensure!(matches!(observer.next_state().await?, LeaderState::Led(_)) && plain.next().await?.is_some());
     let mut nodes = client.nodes().watch().await?;
 
     cluster.replica(2)?.kill()?;
@@ -92,6 +91,7 @@ async fn replica_without_a_quorum_sheds_its_clients_and_waiters_keep_their_place
     is_shed(soon(drain(resumed)).await?)?;
     ensure!(matches!(soon(observer.next_state()).await??, LeaderState::Unknown(_)));
     ensure!(soon(nodes.changed()).await?.error.is_some());
+    ensure!(soon(plain.next()).await?.is_err());
 
     cluster.replica(2)?.spawn()?;
     let third = eventually(async || Waiter::join(&fresh(), request("third")).await).await?;
@@ -101,7 +101,8 @@ async fn replica_without_a_quorum_sheds_its_clients_and_waiters_keep_their_place
     while soon(nodes.changed()).await?.error.is_some() {}
     fresh().release("default", "lock", token).await?;
     let next = second.granted().await?;
-    ensure!(soon(patient).await???.is_some_and(|leader| leader.token == next.token));
+    eventually(async || plain.next().await?.filter(|leader| leader.token == next.token).context("the old leader"))
+        .await?;
     cluster.passed()
 }
 
