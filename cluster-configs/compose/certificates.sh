@@ -15,6 +15,8 @@ if [ ! -e ca.pem ]; then
     : >"$FIRST_START_DIR/may-bootstrap"
     tenured cert init --dir .
 fi
+# The CA of an earlier release has no revocation list.
+[ -e ca.crl ] || tenured cert revoke --dir .
 tenured cert member --dir . --days 3650 --cluster compose --name 'tenure-{id}' 1 2 3
 tenured cert user --dir . --days 3650 --cluster compose admin
 if [ ! -e tokens.toml ]; then
@@ -23,7 +25,7 @@ if [ ! -e tokens.toml ]; then
     tenured token admin --days 3650 >admin.token 2>tokens.new
     mv tokens.new tokens.toml
 fi
-cp ca.pem member-* user-* tokens.toml /certificates
+cp ca.pem ca.crl member-* user-* tokens.toml /certificates
 
 mkdir -p tenure-credentials
 cp ca.pem user-admin.pem user-admin.key admin.token tenure-credentials
@@ -57,7 +59,7 @@ fi
 issuing=$(mktemp -d -p /authority)
 trap 'rm -r "$issuing"' EXIT
 cd "$issuing"
-ln -s ../ca.pem ../ca.key .
+ln -s ../ca.pem ../ca.key ../ca.issued .
 tenured cert user --dir . --days 3650 --cluster compose application
 # ca.pem comes last, because it marks the volume as complete.
 install -m 0640 user-application.pem user-application.key ca.pem "$APPLICATION_DIR"

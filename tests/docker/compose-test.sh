@@ -75,6 +75,13 @@ must "the CLI does not work in a replica without TLS" "${compose[@]}" run --rm -
     -c 'tenured serve --config /etc/tenure/node.toml & tenure --timeout 60s list' </dev/null
 say "applications have their own credentials, and the CLI in a replica is admin unless it has other settings"
 
+! inside tenure "${own[@]}" can backup >/dev/null || fail "an application may take a backup"
+commands=$(sed -n '/^### Revoke a certificate/,/^### E/{/^docker /p}' docs/operations/containers.md)
+must "the manual's commands do not revoke" bash -ec "$commands" </dev/null
+is_revoked() { { inside tenure "${own[@]}" --timeout 2s whoami 2>&1 || true; } | grep Revoked; }
+within 40 "the revoked application is admitted" is_revoked
+say "an application cannot take a backup, and the manual's commands revoke its certificate"
+
 venv=$target/compose-venv
 [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
 must "Playwright cannot be installed" "$venv/bin/pip" install --constraint tests/web/requirements.txt playwright

@@ -129,10 +129,16 @@ install_cluster() {
 revoke() {
     tenured cert user --cluster prod alice bob
     cp tenure-ca/user-{alice,bob}.* users
-    follow "$certificates#Configure a revocation list"
+    # The copy in `users` is then an earlier certificate.
+    tenured cert user --cluster prod alice
+    cp tenure-ca/ca.crl older.crl
     admitted alice "before the revocation"
     follow "$certificates#Revoke a certificate"
     refused alice "after the revocation" 20
+    install_files tenure-1 older.crl ca.crl
+    within 30 "cluster health accepts an older list" not tenure cluster health
+    refused alice "with an older list" 0
+    install_files tenure-1 tenure-ca/ca.crl ca.crl
     conclude "a revocation"
     refused alice "after a restart" 0
     admitted bob "although only alice is revoked"
@@ -144,7 +150,7 @@ reject_a_file() {
     ssh root@tenure-2 'cd /etc/tenure && echo | cat ca.crl - >next && chmod 600 next && mv next ca.crl'
     within 30 "no metric shows the rejected file" rejects tenure-2 1
     within 30 "cluster health does not name the file" says ca.crl tenure cluster health
-    must "a rejected file changes the exit code of cluster health" tenure cluster health
+    must "cluster health succeeds with a rejected file" not tenure cluster health
     must "upgrade --check approves a restart that would fail" not tenure cluster upgrade --check
     within 10 "the rejection has no priority in the journal" "${journal[@]}" "'a changed file was rejected'"
     must "the journal counts information as warnings" not "${journal[@]}" "'the configuration was read again'"

@@ -128,6 +128,9 @@ test_chart() {
         --set storage.className=fast,priorityClassName=high,podAnnotations.scrape=true,nodeSelector.disk=fast \
         --set 'envFrom[0].secretRef.name=s3,tolerations[0].operator=Exists,image.pullSecrets[0].name=registry' \
         --set extraConfig=$'[limits]\nmax_duration = "1h"'
+    render --set "$grown,podAnnotations.mesh=none" --is-upgrade --skip-tests=false
+    annotations=$({ field Job .spec.template.metadata.annotations.mesh && field Pod .metadata.annotations.mesh; } | xargs)
+    [ "$annotations" = "none none none none" ] || fail "a Job or the test lacks podAnnotations: $annotations"
     say "the chart, its objects and its configurations are valid with four sets of values"
 
     for tag in 7 20270101 202701011200 '"0123"' 1.5 v1-rc.1; do

@@ -45,14 +45,15 @@ security:
   extraNames: []
   # "accept" also allows plaintext and enforces no permissions. Use it only while you enable or disable TLS.
   mode: require
-  # This Secret has ca.pem, and member-N.pem and member-N.key for each node id N. It is mounted at /etc/tenure/secret,
-  # and may have more files for extraConfig, such as a policy. With generate or memberTlsSecrets, it has only those.
+  # This Secret has ca.pem, ca.crl, and member-N.pem and member-N.key for each node id N. It is mounted at
+  # /etc/tenure/secret, and may have more files for extraConfig, such as a policy. With generate or memberTlsSecrets, it
+  # has only those.
   existingSecret: ""
   # The name of one Secret for each member, such as "tenure-member-{id}", in which {id} stands for the node id. Each has
   # tls.crt, tls.key and ca.crt, as cert-manager writes them.
   memberTlsSecrets: ""
   # The admin certificate for the bootstrap, membership changes, the check before upgrades and `helm test`. This Secret
-  # has ca.pem, user-admin.pem and user-admin.key.
+  # has ca.pem, user-admin.pem and user-admin.key. Without a policy file, its user has all permissions.
   adminSecret: ""
   # This Secret takes the place of adminSecret, and has tls.crt, tls.key and ca.crt.
   adminTlsSecret: ""
@@ -123,6 +124,7 @@ antiAffinity:
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# These reach every pod, also those of the Jobs and of `helm test`.
 podAnnotations: {}
 podLabels: {}
 

@@ -68,14 +68,16 @@ class Release(Namespace):
     def node_of(self, replica: int) -> str:
         return str(self.get(f"pod/tenure-{replica}")["spec"]["nodeName"])
 
-    def create_certificates(self, members: int = 5) -> None:
+    def create_certificates(self, members: int = 5, admin: str = "admin") -> None:
         """Issues certificates from the CA in tenure-ca, and writes the Secrets tenure-members and tenure-admin."""
         folder = self.folder / "tenure-ca"
         if not folder.exists():
             self.run("tenured", "cert", "init")
         names = (f"--name={self.host('{id}')}", f"--name={self.service}")
         self.run("tenured", "cert", "member", "--cluster=prod", *names, *map(str, range(1, members + 1)))
-        self.run("tenured", "cert", "user", "--cluster=prod", "admin")
+        self.run("tenured", "cert", "user", "--cluster=prod", admin)
+        for extension in ("pem", "key"):
+            (folder / f"user-{admin}.{extension}").rename(folder / f"user-admin.{extension}")
         for secret, pattern in {"tenure-members": "member-*", "tenure-admin": "user-admin.*"}.items():
             files = [folder / "ca.pem", *folder.glob(pattern)]
             self.put_secret(secret, {file.name: file.read_text() for file in files})

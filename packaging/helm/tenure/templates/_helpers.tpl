@@ -104,6 +104,21 @@ annotations:
 {{- end }}
 {{- end }}
 
+{{/* Returns the user's pod annotations. Every pod has them, so that it can opt out of a sidecar. */}}
+{{- define "tenure.podAnnotations" -}}
+{{- range $key, $value := .Values.podAnnotations }}
+{{ quote $key }}: {{ quote $value }}
+{{- end }}
+{{- end }}
+
+{{/* Returns the metadata of a Job's pod. */}}
+{{- define "tenure.jobPodMetadata" -}}
+{{- with include "tenure.podAnnotations" . -}}
+annotations: {{- indent 2 . }}
+{{ end -}}
+labels: {{- include "tenure.jobLabels" . | nindent 2 }}
+{{- end }}
+
 {{/* Returns the command that runs scripts from files/. It takes a list of the root context and their names. */}}
 {{- define "tenure.script" -}}
 command:

@@ -63,7 +63,7 @@ Returns the values as YAML, with defaults, real booleans and derived facts. Fail
   "bootstrap" (include "tenure.flag" .Values.bootstrap) "quarantine" $quarantine
   "security" $security "backup" $v.backup "monitoring" $v.monitoring
   "insecure" $insecure "generate" $generate "hasAdmin" $hasAdmin "manageMembers" $manage
-  "mountsAdmin" (and $hasAdmin (or $generate $manage))
+  "mountsAdmin" (and $hasAdmin (or $generate $manage)) "hasOwnAdmin" (and $hasAdmin (not $generate))
   "acceptsPlaintext" (eq (toString $security.mode) "accept")
   "upgradeCheck" (not (has (toString .Values.upgradeCheck | lower) (list "false" "no" "n" "off" "0")))
   "onDelete" (eq (toString .Values.updateStrategy) "OnDelete")

@@ -25,8 +25,7 @@ spec:
   # The command fails until the new pod runs, which may have to wait for a node and a volume.
   backoffLimit: 20
   template:
-    metadata:
-      labels: {{- include "tenure.jobLabels" . | nindent 8 }}
+    metadata: {{- include "tenure.jobPodMetadata" . | nindent 6 }}
     spec:
       {{- include "tenure.pod" . | nindent 6 }}
       serviceAccountName: {{ quote .Values.serviceAccountName }}

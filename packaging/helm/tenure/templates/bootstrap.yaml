@@ -45,8 +45,7 @@ spec:
     rules:
       - {action: FailJob, onExitCodes: {operator: In, values: [1]}}
   template:
-    metadata:
-      labels: {{- include "tenure.jobLabels" . | nindent 8 }}
+    metadata: {{- include "tenure.jobPodMetadata" . | nindent 6 }}
         app.kubernetes.io/component: init
     spec:
       {{- include "tenure.pod" . | nindent 6 }}

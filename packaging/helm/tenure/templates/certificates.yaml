@@ -46,8 +46,7 @@ spec:
   activeDeadlineSeconds: 280
   ttlSecondsAfterFinished: 86400
   template:
-    metadata:
-      labels: {{- include "tenure.jobLabels" . | nindent 8 }}
+    metadata: {{- include "tenure.jobPodMetadata" . | nindent 6 }}
     spec:
       {{- include "tenure.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}-certificates

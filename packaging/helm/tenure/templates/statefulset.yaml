@@ -48,9 +48,7 @@ spec:
       annotations:
         # A new configuration restarts the pods, but a new number of replicas alone does not change this sum.
         checksum/config: {{ include "tenure.config" (list . 1 .Values.founders) | sha256sum | quote }}
-        {{- range $key, $value := .Values.podAnnotations }}
-        {{ $key }}: {{ quote $value }}
-        {{- end }}
+        {{- include "tenure.podAnnotations" . | indent 8 }}
     spec:
       {{- include "tenure.pod" . | nindent 6 }}
       serviceAccountName: {{ quote .Values.serviceAccountName }}
@@ -102,6 +100,9 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- if $v.hasOwnAdmin }}
+            - {name: TENURE_ADMIN_CERTIFICATE, value: /etc/tenure/admin-certificate/admin.pem}
+            {{- end }}
             {{- if or $v.manageMembers $v.generate }}
             - name: TENURE_ENDPOINTS
               value: $(POD_NAME).{{ include "tenure.name" . }}-members.{{ .Release.Namespace }}.svc:7400
@@ -131,6 +132,9 @@ spec:
             - {name: data, mountPath: /var/lib/tenure}
             - {name: config, mountPath: /etc/tenure/config, readOnly: true}
             {{- include "tenure.fileMounts" . | indent 12 }}
+            {{- if $v.hasOwnAdmin }}
+            - {name: admin-certificate, mountPath: /etc/tenure/admin-certificate, readOnly: true}
+            {{- end }}
             {{- if $v.mountsAdmin }}
             {{- include "tenure.adminMount" . | indent 12 }}
             {{- end }}
@@ -143,6 +147,15 @@ spec:
           configMap: {name: {{ include "tenure.name" . }}-bootstrap, optional: true}
         {{- end }}
         {{- include "tenure.fileVolumes" (list . false) | indent 8 }}
+        {{- if $v.hasOwnAdmin }}
+        # The built-in policy gives all permissions to the user of this certificate. The volume does not have its key.
+        - name: admin-certificate
+          secret:
+            secretName: {{ $v.security.adminTlsSecret | default $v.security.adminSecret | quote }}
+            optional: true
+            items:
+              - {key: {{ ternary "user-admin.pem" "tls.crt" (empty $v.security.adminTlsSecret) }}, path: admin.pem}
+        {{- end }}
         {{- if $v.mountsAdmin }}
         {{- include "tenure.adminVolume" (list . true) | indent 8 }}
         {{- end }}

@@ -1,6 +1,7 @@
 apiVersion: v1
 kind: Pod
 metadata: {{- include "tenure.hookMetadata" (list . "-test" "test" 0) | nindent 2 }}
+    {{- include "tenure.podAnnotations" . | indent 4 }}
 spec:
   {{- include "tenure.pod" . | nindent 2 }}
   serviceAccountName: {{ quote .Values.serviceAccountName }}

@@ -8,7 +8,7 @@
 /var/lib/tenure/ /var/run/secrets/ /vault/
 {{- /* A post-renderer may have added volumes. */}}
 {{- range (first $live.spec.template.spec.containers).volumeMounts }}
-{{- if not (has .name (list "data" "config" "members" "secret" "admin" "restore")) }} {{ .mountPath }}{{ end }}
+{{- if not (has .name (list "data" "config" "members" "secret" "admin" "admin-certificate" "restore")) }} {{ .mountPath }}{{ end }}
 {{- end }}
 {{- /* cert-manager may issue a new member's certificate later. */}}
 {{- range untilStep (int .Values.founders) (int .Values.replicas) 1 }} /etc/tenure/members/{{ add1 . }}/{{ end }}
@@ -64,6 +64,7 @@ spec:
       labels: {{- include "tenure.jobLabels" . | nindent 8 }}
       # The ConfigMap still has the old configuration, so the pod carries the new one.
       annotations: {{- indent 8 $files }}
+        {{- include "tenure.podAnnotations" . | indent 8 }}
     spec:
       {{- include "tenure.pod" . | nindent 6 }}
       serviceAccountName: {{ quote .Values.serviceAccountName }}

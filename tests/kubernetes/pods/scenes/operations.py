@@ -2,7 +2,7 @@
 
 from guide import Guide
 
-from pods.commands import fails, within
+from pods.commands import CommandFailed, fails, within
 from pods.release import Release, manual
 from pods.scenes import scene
 from pods.workload import Workload
@@ -45,6 +45,23 @@ def resize(release: Release, guide: Guide) -> None:
     await_voters(release, 3)
 
 
+def revoke_user(release: Release, guide: Guide) -> None:
+    release.upgrade("--set=security.users={alice}", "--wait")
+    release.user_secret = "tenure-user-alice"
+    assert "built-in policy" in fails(lambda: release.tenure("cluster", "backup", "copy"))
+    release.follow(guide, "Revoke a certificate")
+
+    def is_rejected_by(pod: int) -> bool:
+        try:
+            release.tenure("whoami", "--timeout=2s", replicas=[pod])
+        except CommandFailed as failure:
+            return "Revoked" in failure.output
+        return False
+
+    within(180, lambda: all(map(is_rejected_by, (1, 2, 3))), "all replicas reject the certificate")
+    release.user_secret = ADMIN
+
+
 def replace_cluster(release: Release, guide: Guide, heading: str) -> None:
     old = cluster_id(release)
     release.shell(f"CLUSTER_ID={old}\n{guide.take(heading)}")
@@ -68,6 +85,7 @@ def everyday_operations() -> None:
             assert ".backup" in "".join(backups)
             release.follow(guide, "Replace a lost volume")
             await_voters(release, 3)
+            revoke_user(release, guide)
             workload.assert_undisturbed()
         release.upgrade("--set=replicas=0")
         release.helm("uninstall", "tenure", "--wait")

@@ -13,7 +13,7 @@ OUTAGE_SECONDS = 25
 
 
 def install(release: Release) -> None:
-    release.create_certificates()
+    release.create_certificates(admin="operator")
     release.install("--set=security.existingSecret=tenure-members,security.adminSecret=tenure-admin")
     release.wait_for_rollout()
 
