@@ -54,7 +54,7 @@ async fn present(cluster: &Cluster, token: &str) -> anyhow::Result<String> {
     let tenure = tenure_tests::binaries::tenure()?;
     let script = format!(
         r#"echo {token} > presented
-        get() {{ curl -si --noproxy '*' --cacert ca.pem -H 'authorization: Bearer {token}' \
+        get() {{ curl -si --http1.1 --noproxy '*' --cacert ca.pem -H 'authorization: Bearer {token}' \
             -H 'traceparent: 00-03030303030303030303030303030303-0707070707070707-01' "$@"; }}
         get https://{kube}/v1/namespaces/default/leases/a/acquire --json '{{"holder": "h"}}'
         get https://{kube}/apis/coordination.k8s.io/v1/namespaces/default/leases
