@@ -71,7 +71,7 @@ def block_tells_the_type_of_its_exception_and_never_the_text(stage: Stage) -> No
         driver.must("run_once", name=name, at_most_once=at_most_once, cancel=True, **{**due(1), "duration_ms": 5000})
         # Rust has no block, so it takes any release of a run that was completed first for a success.
         cancelled: Json | None = {} if at_most_once and stage.sdk == "rust" else None
-        if stage.sdk in THROWING and not at_most_once:
+        if stage.sdk in THROWING:
             cancelled = {"failed": True, "message": "the hold has expired"}
         expect_equal(last_result(replica, name), cancelled, "the result of cancelled work")
         driver.must("run_once", name=name, at_most_once=at_most_once, **failing(2))
