@@ -98,7 +98,7 @@ keeps_released() {
 }
 
 test_chart() {
-    local pod version tag images
+    local pod version tag images annotations
     need_chart_tools
     refused security.existingSecret template --set image.repository=tenure
     refused security.adminSecret template --set "$secure,replicas=5"
@@ -113,6 +113,8 @@ test_chart() {
         | [.startupProbe, .livenessProbe, .readinessProbe | .httpGet.path] == ["/healthz", "/healthz", "/readyz"]'
     holds Service 'select(.spec.clusterIP == "None") | .spec.publishNotReadyAddresses'
     holds PodDisruptionBudget '.spec.maxUnavailable == 1'
+    render --set "$secure,security.adminSecret=admin"
+    holds StatefulSet '[.spec.template.spec.volumes[].secret | select(.secretName == "admin").items[].key] == ["user-admin.pem"]'
     pod=$(field StatefulSet .spec.template)
 
     check_chart --set "$grown"

@@ -10,8 +10,9 @@ use openapi5::{
     api::{
         apps::v1::StatefulSet,
         batch::v1::Job,
-        core::v1::{ConfigMap, Service},
+        core::v1::{ConfigMap, Pod, Service, ServiceAccount},
         policy::v1::PodDisruptionBudget,
+        rbac::v1::{Role, RoleBinding},
     },
     serde::{Serialize, de::DeserializeOwned},
     serde_json::{self, Value},
@@ -25,8 +26,12 @@ fn main() -> anyhow::Result<()> {
         let checked = match kind {
             "ConfigMap" => check::<ConfigMap>(&object),
             "Job" => check::<Job>(&object),
+            "Pod" => check::<Pod>(&object),
             "PodDisruptionBudget" => check::<PodDisruptionBudget>(&object),
+            "Role" => check::<Role>(&object),
+            "RoleBinding" => check::<RoleBinding>(&object),
             "Service" => check::<Service>(&object),
+            "ServiceAccount" => check::<ServiceAccount>(&object),
             "StatefulSet" => check::<StatefulSet>(&object),
             _ => bail!("the kind {kind} is unknown: add it to {}", file!()),
         };
