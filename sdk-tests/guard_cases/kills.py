@@ -67,6 +67,7 @@ class Series:
         self._killed.append(stage)
         if 2 * number + 1 < self._kills:
             heir = trial.add_heir()
+            survivor.wait_until_guarded()
             time.sleep(rng.uniform(0, MAX_PAUSE))
             survivor.kill()
             until(lambda: heir.token, "the runner succeeds the second candidate", PATIENCE, pause=0.02)
@@ -126,12 +127,14 @@ class Series:
         loaded_at = time.monotonic()
         first_token(app)
         self._load_time, self._request_time = loaded_at - started_at, time.monotonic() - loaded_at
+        app.wait_until_guarded()
         return app
 
     def _enqueue(self, trial: Trial, holder: str) -> App:
         app = self._start(trial, holder)
         _wait_for_campaign(app)
         until(lambda: holder in trial.queue(), f"{holder} is queued", PATIENCE, pause=0.05)
+        app.wait_until_guarded()
         return app
 
     def _kill_during_start(self, trial: Trial, rng: random.Random) -> None:

@@ -32,7 +32,7 @@ impl Mark {
     }
 
     /// Marks a process, and the descendants that it has already. Returns the reason if that is impossible.
-    pub(super) fn put_on(root: Pid) -> Result<Self, String> {
+    pub(super) fn put_on(root: Pid, is_alive: impl FnOnce() -> bool) -> Result<Self, String> {
         if !is_our_proc() || limit_of(Pid::INIT).is_none() {
             return Err("the guard cannot see all processes: mount /proc for it without hidepid or ProtectProc".into());
         }
@@ -53,8 +53,13 @@ impl Mark {
                 }
             }
         }
+        let orphans = is_new.then(|| later_orphans(root));
+        // The children of a dead process have another parent, so they may have been missed.
+        if !is_alive() {
+            return Err("the process died before the guard could find its children".into());
+        }
         // Nothing tells whose children these were, so they may be its own. Those of another user are not.
-        unmarked.extend(is_new.then(|| later_orphans(root)).into_iter().flatten());
+        unmarked.extend(orphans.into_iter().flat_map(|search| search()));
         while let Some(pid) = unmarked.pop() {
             unmarked.extend(mark.set(pid).is_ok().then(|| offspring(pid)).into_iter().flatten());
         }
@@ -126,8 +131,8 @@ mod tests {
         let daemon = "(env -i setsid cat <&3 >/dev/null &)";
         for (before, after, is_left) in [("", "", false), (child, "", true), ("", child, true), ("", daemon, true)] {
             let (mut parent, mut sibling) = (shell(before, after), shell("", ""));
-            let mark = Mark::put_on(pid_of(&parent).unwrap()).unwrap();
-            Mark::put_on(pid_of(&sibling).unwrap()).unwrap();
+            let mark = Mark::put_on(pid_of(&parent).unwrap(), || true).unwrap();
+            Mark::put_on(pid_of(&sibling).unwrap(), || true).unwrap();
             let mut lifeline = parent.stdin.take().unwrap();
             // Each reader takes what there is, and `cat` may be the first.
             if before.is_empty() {

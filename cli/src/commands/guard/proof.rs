@@ -69,12 +69,8 @@ impl Descendants {
             "the guard cannot see the children of the process: run the process as PID 1 of its container, or the \
              guard in a PID namespace that contains it (shareProcessNamespace, or pid: host)",
         )?;
-        let mark = Mark::put_on(pid)?;
-        // The children of a dead process have another parent, so they may have been missed.
-        if exit.0.as_ref().is_none_or(|pidfd| is_readable(pidfd.get_ref()).unwrap_or(true)) {
-            return Err("the process died before the guard could find its children".into());
-        }
-        Ok(Self(Some(mark)))
+        let is_alive = || exit.0.as_ref().is_some_and(|pidfd| is_readable(pidfd.get_ref()).is_ok_and(|ended| !ended));
+        Ok(Self(Some(Mark::put_on(pid, is_alive)?)))
     }
 
     /// Waits until none is left, after the peer's exit. It calls `waits_for` with each one that it waits for.

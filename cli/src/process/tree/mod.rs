@@ -277,17 +277,21 @@ pub(crate) fn offspring(parent: Pid) -> Vec<Pid> {
     visible().into_iter().filter(|process| process.parent == Some(parent)).map(|process| process.pid).collect()
 }
 
-/// Returns the processes in the cgroup of `root` that have started after it, and seem to have lost their parent. Such a
-/// process belongs to PID 1, or to a service manager or container runtime in another cgroup.
+/// Returns a search for the processes in the cgroup of `root` that have started after it, and seem to have lost their
+/// parent. Such a process belongs to PID 1, or to a service manager or container runtime in another cgroup. The search
+/// is slow, and still works after `root` has ended.
 #[cfg(target_os = "linux")]
-pub(crate) fn later_orphans(root: Pid) -> Vec<Pid> {
+pub(crate) fn later_orphans(root: Pid) -> impl FnOnce() -> Vec<Pid> {
     let cgroup = |pid: Pid| fs::read(format!("/proc/{}/cgroup", pid.as_raw_nonzero())).ok();
-    let (Some(root), own) = (of(root), cgroup(root)) else { return Vec::new() };
-    let adopts = |parent: Pid| (parent.is_init() && root.parent != Some(parent)) || cgroup(parent) != own;
-    // The start time is coarse, and within one tick the pids grow.
-    let order = |process: &Process| (process.started, process.pid.as_raw_nonzero());
-    let later = visible().into_iter().filter(|process| order(process) > order(&root));
-    later.filter(|it| it.parent.is_some_and(adopts) && cgroup(it.pid) == own).map(|it| it.pid).collect()
+    let (root, own) = (of(root), cgroup(root));
+    move || {
+        let Some(root) = root else { return Vec::new() };
+        let adopts = |parent: Pid| (parent.is_init() && root.parent != Some(parent)) || cgroup(parent) != own;
+        // The start time is coarse, and within one tick the pids grow.
+        let order = |process: &Process| (process.started, process.pid.as_raw_nonzero());
+        let later = visible().into_iter().filter(|process| order(process) > order(&root));
+        later.filter(|it| it.parent.is_some_and(adopts) && cgroup(it.pid) == own).map(|it| it.pid).collect()
+    }
 }
 
 /// Returns the processes that /proc shows, and the hidden children of this process and of its descendants.
