@@ -10,6 +10,12 @@ import urllib.request
 from cluster import BIN_DIR, CALM, Cluster, Kind
 from waiting import NotYet
 
+# Tests revoke leases and take backups as ordinary users.
+POLICY = """
+role = [{ name = "all", allow = [{ namespaces = ["*"], verbs = ["*"] }, { cluster = ["*"] }] }]
+grant = [{ role = "all", to = ["*"] }]
+"""
+
 
 class SecureCluster(Cluster):
     """`user` has a certificate, and `bearer` has a token. `secrets` has ca.pem, user-NAME.pem and .key, and token."""
@@ -21,6 +27,7 @@ class SecureCluster(Cluster):
         self.tenured("cert init")
         self.tenured(f"cert member --cluster test --name {self.host} 1 2 3")
         self.add_certificate(user)
+        (self.secrets / "all-permissions.toml").write_text(POLICY)
         self.token = self.add_token(bearer, "token")
         # The environment of a client with the certificate of `user`.
         self.credentials = {
@@ -33,6 +40,7 @@ class SecureCluster(Cluster):
             "security.ca": self.secrets / "ca.pem",
             "security.cert": self.secrets / "member-{node}.pem",
             "security.key": self.secrets / "member-{node}.key",
+            "security.client.policy": self.secrets / "all-permissions.toml",
             "security.client.tokens": self.secrets / "tokens.toml",
         }
 

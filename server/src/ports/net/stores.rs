@@ -9,8 +9,9 @@ use object_store::{
     client::{DnsFuture, DnsResolver, HttpClient, HttpConnector, ReqwestConnector},
 };
 use tenure_names::{LOOKUP_TIMEOUT, Names, Patience};
+use tenure_text::file::{bytes, tidy_pem};
 
-use crate::{ports::tls::pem, storage::reload::read_with};
+use crate::storage::reload::read_with;
 
 /// The times to wait for a lookup. The addresses of a store change often, and a backup is in no hurry.
 const PATIENCE: Patience = Patience { known: Duration::from_secs(2), unknown: LOOKUP_TIMEOUT };
@@ -31,9 +32,11 @@ impl HttpConnector for StoreConnector {
 /// Returns the CAs in `AWS_CA_BUNDLE`. They are trusted beside those of the system.
 fn private_authorities() -> anyhow::Result<Vec<Certificate>> {
     let Some(file) = std::env::var_os("AWS_CA_BUNDLE").filter(|file| !file.is_empty()) else { return Ok(Vec::new()) };
-    let (file, read) = (Path::new(&file), tenure_text::file::bytes);
-    let all = pem::certificates(&read_with(read, file)?, file)?;
-    all.iter().map(|der| Ok(Certificate::from_der(der)?)).collect()
+    let file = Path::new(&file);
+    let text = tidy_pem(&read_with(bytes, file)?).with_context(|| format!("{} is not a PEM file", file.display()))?;
+    let all = Certificate::from_pem_bundle(text.as_bytes())?;
+    anyhow::ensure!(!all.is_empty(), "{} has no certificate in PEM format", file.display());
+    Ok(all)
 }
 
 impl DnsResolver for StoreConnector {
