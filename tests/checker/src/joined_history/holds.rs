@@ -30,7 +30,7 @@ pub struct Hold<'h> {
     pub revoked_before: Option<u64>,
     /// The first send of a call by which its holder may end the hold: a release, or a reclaim under the same name.
     pub end_requested: Option<u64>,
-    /// The first send of a forced delete that may have met the hold.
+    /// The first send of a delete that may have removed the hold: a forced one, or any after a revocation.
     pub delete_requested: Option<u64>,
     /// The first send of a call that frees the lease without waiting for this holder.
     pub declared_dead: Option<u64>,

@@ -25,6 +25,14 @@ pub(super) fn learn<'h>(holds: &mut Holds<'h>, ops: &[Op<'h>]) {
             _ => {}
         }
     }
+    // A revoked hold needs no force to be deleted, and its deadline outlives that delete too.
+    for op in ops.iter().filter(|op| !matches!(op.outcome, Some(Outcome::Refused { .. }))) {
+        if let Call::Delete { lease, force: false } = &op.invoke.call {
+            for hold in met_by(holds, lease, op).filter(|hold| hold.revoked_before.is_some()) {
+                keep_earliest(&mut hold.delete_requested, op.sent);
+            }
+        }
+    }
     for of_lease in holds.values_mut() {
         // A stand-in and a reclaim inherit the deadline of the hold before them, which ends with theirs.
         let mut next: Option<(&str, u64)> = None;

@@ -152,6 +152,21 @@ mod tests {
     }
 
     #[test]
+    fn deadline_outlives_a_plain_delete_of_a_revoked_lease() {
+        let granted_at = |at| {
+            let (call, outcome) =
+                (Call::Delete { lease: LEASE.into(), force: false }, Outcome::Unknown { error: String::new() });
+            let mut history = HistoryBuilder::default();
+            history.granted(0, 5, "a", 1).revoked(20, 30, 1, false).op(50, 60, "operator", call, outcome);
+            history.committed(55, ended(ChangeKind::Deleted, 3, "", 1, "a", EndReason::Revoked));
+            history.committed(at, change(ChangeKind::Acquired, 4, "b", 4));
+            history
+        };
+        granted_at(1000).passes("P3");
+        granted_at(900).fails("P3");
+    }
+
+    #[test]
     fn only_an_identity_lease_is_free_at_once_after_a_delete() {
         for (lease, violations) in [("kube-node-lease/x", 0), ("nodes/a", 0), ("nodes/x", 1), (LEASE, 1)] {
             let of_lease = |change| Change { lease: lease.into(), ..change };
