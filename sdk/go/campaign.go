@@ -7,11 +7,9 @@ import (
 
 // campaign waits until this candidate leads, or until ctx ends. releases counts the requests that are being withdrawn.
 func (e *Election) campaign(ctx context.Context, request wish, releases *sync.WaitGroup) (*Lease, error) {
-	e.tracker.setCampaigning(true)
-	defer e.tracker.setCampaigning(false)
 	e.tracker.awaitStuckWork(ctx)
 	request.isUnregistered = &e.tracker.isUnregistered
-	request.onQueued = func(LeaseInfo) { e.tracker.queued() }
+	request.onQueued = func(LeaseInfo) { e.tracker.accepted() }
 	request.onFailure = func(failure *Error) {
 		if ctx.Err() == nil {
 			e.tracker.failed(failure)
@@ -20,7 +18,7 @@ func (e *Election) campaign(ctx context.Context, request wish, releases *sync.Wa
 	for {
 		lease, err := e.client.acquire(ctx, e.name, request, true, releases)
 		if err == nil {
-			e.tracker.elected(lease)
+			e.tracker.accepted()
 			return lease, nil
 		} else if ctx.Err() != nil || err == ErrClosed {
 			return nil, err
@@ -34,15 +32,6 @@ func (e *Election) campaign(ctx context.Context, request wish, releases *sync.Wa
 		e.client.transport.warnings.warn("a candidate cannot campaign; retrying", err)
 		sleep(ctx, campaignRetryDelay)
 	}
-}
-
-// beginWork is like that of the client, and also shows the work in the status.
-func (e *Election) beginWork(lease *Lease) *leaseWork {
-	work := e.client.beginWork(lease)
-	if work != nil {
-		e.tracker.setWork(work)
-	}
-	return work
 }
 
 // Leader asks the cluster who leads now. The result is the zero value if nobody does.

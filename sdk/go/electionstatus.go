@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -31,7 +32,7 @@ type ElectionStatus struct {
 	// leads.
 	Token     uint64
 	Remaining time.Duration
-	// Terms is the number of times that it was elected.
+	// Terms is the number of terms that it has begun.
 	Terms uint64
 	// LastError says why its last attempt to campaign failed. It is cleared when the candidate is queued or elected.
 	LastError error
@@ -45,22 +46,18 @@ func (e *Election) Status() ElectionStatus {
 	t := e.tracker
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
-	status := ElectionStatus{State: ElectionIdle, Terms: t.terms, LastError: t.lastError}
+	status := ElectionStatus{State: cmp.Or(t.waiting, ElectionIdle), Terms: t.terms, LastError: t.lastError}
 	if guard := e.client.guard; guard != nil && !e.options.Unguarded {
 		status.Guarded = guard.isGuarded.Load() && !t.isUnregistered.Load()
 	}
-	if t.newest != nil {
-		status.Remaining = t.newest.Remaining()
+	if t.work != nil {
+		status.Remaining = t.work.lease.Remaining()
 	}
 	switch {
 	case status.Remaining > 0:
-		status.State, status.Token = ElectionLeading, t.newest.token
+		status.State, status.Token = ElectionLeading, t.work.lease.token
 	case t.isWorking():
 		status.State = ElectionStopping
-	case t.isCampaigning:
-		status.State = ElectionCampaigning
-	case t.isUnhealthy:
-		status.State = ElectionUnhealthy
 	}
 	return status
 }
@@ -92,13 +89,14 @@ type tracker struct {
 	mutex     sync.Mutex
 	terms     uint64
 	lastError error
-	newest    *Lease
 	// work is that of the last term, or nil. No term begins before it has returned.
 	work *leaseWork
 	// isAccepted is set once the candidate was queued or elected, which proves its credential right.
 	isAccepted bool
-	// isRunning is set during RunUntil, and isUnhealthy while that waits for the health check.
-	isRunning, isCampaigning, isUnhealthy bool
+	// isRunning is set during RunUntil.
+	isRunning bool
+	// waiting is ElectionCampaigning or ElectionUnhealthy while RunUntil waits for a term, and otherwise empty.
+	waiting ElectionState
 	// isUnregistered is set if the guard had no room for the newest request.
 	isUnregistered atomic.Bool
 }
@@ -115,20 +113,17 @@ func (t *tracker) beginRun() (ok bool) {
 	return ok
 }
 
-func (t *tracker) endRun() { t.update(func() { t.isRunning = false }) }
+func (t *tracker) endRun() { t.update(func() { t.isRunning, t.waiting = false, "" }) }
 
-func (t *tracker) setCampaigning(isCampaigning bool) {
-	t.update(func() { t.isCampaigning = isCampaigning })
-}
-
-func (t *tracker) setUnhealthy(isUnhealthy bool) { t.update(func() { t.isUnhealthy = isUnhealthy }) }
+func (t *tracker) setWaiting(state ElectionState) { t.update(func() { t.waiting = state }) }
 
 func (t *tracker) failed(err error) { t.update(func() { t.lastError = err }) }
 
-func (t *tracker) queued() { t.update(func() { t.isAccepted, t.lastError = true, nil }) }
+func (t *tracker) accepted() { t.update(func() { t.isAccepted, t.lastError = true, nil }) }
 
-func (t *tracker) elected(lease *Lease) {
-	t.update(func() { t.isAccepted, t.lastError, t.newest, t.terms = true, nil, lease, t.terms+1 })
+// beginTerm shows the candidate as the leader. OnStopped must follow.
+func (t *tracker) beginTerm(work *leaseWork) {
+	t.update(func() { t.work, t.terms, t.waiting = work, t.terms+1, "" })
 }
 
 func (t *tracker) wasAccepted() bool {
@@ -136,8 +131,6 @@ func (t *tracker) wasAccepted() bool {
 	defer t.mutex.Unlock()
 	return t.isAccepted
 }
-
-func (t *tracker) setWork(work *leaseWork) { t.update(func() { t.work = work }) }
 
 // isWorking tells whether the work of the last term is running. The caller has the mutex.
 func (t *tracker) isWorking() bool { return t.work != nil && !isClosed(t.work.stopped) }

@@ -72,6 +72,7 @@ func (e *Election) RunUntil(
 			running.finish()
 			continue
 		}
+		e.tracker.beginTerm(running)
 		then, err := term.run(work)
 		if settings.onStopped != nil {
 			e.runCallback("OnStopped", settings.onStopped, time.After(running.lease.hold.stopBefore))
@@ -93,15 +94,17 @@ func (e *Election) termRequest() (wish, error) {
 func (e *Election) campaignWhileHealthy(
 	ctx context.Context, request wish, health *healthMonitor,
 ) (*leaseWork, healthyPeriod, error) {
-	e.tracker.setUnhealthy(health.current().standby.Err() != nil)
+	if health.current().standby.Err() != nil {
+		e.tracker.setWaiting(ElectionUnhealthy)
+	}
 	period := health.await(ctx)
-	e.tracker.setUnhealthy(false)
+	e.tracker.setWaiting(ElectionCampaigning)
 	ctx, cancel := endingWith(ctx, period.standby)
 	defer cancel()
 	var releases sync.WaitGroup
 	lease, err := e.campaign(ctx, request, &releases)
 	if err == nil {
-		return e.beginWork(lease), period, nil
+		return e.client.beginWork(lease), period, nil
 	} else if ctx.Err() == nil && e.client.open.Err() == nil {
 		return nil, period, err
 	}

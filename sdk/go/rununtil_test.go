@@ -57,6 +57,34 @@ func TestAShutdownOrACloseWithdrawsAStandby(t *testing.T) {
 	}
 }
 
+// endsOnceLeading is a context that ends when it is first asked after its candidate has reported leading.
+type endsOnceLeading struct {
+	context.Context
+	cancel   context.CancelFunc
+	election *tenure.Election
+}
+
+func (c endsOnceLeading) Err() error {
+	if c.election.IsLeader() {
+		c.cancel()
+	}
+	return c.Context.Err()
+}
+
+func TestACandidateThatHasReportedLeadingRunsItsWorkAndOnStopped(t *testing.T) {
+	election := newStage(t).client.Election("boss", lasting)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var events []string
+	work := func(context.Context, *tenure.Term) error {
+		events = append(events, "started")
+		return nil
+	}
+	stopped := tenure.OnStopped(func() { events = append(events, "stopped") })
+	check(election.RunUntil(endsOnceLeading{ctx, cancel, election}, work, stopped))
+	equal(t, []any{events, election.Status().Terms}, []any{[]string{"started", "stopped"}, uint64(1)})
+}
+
 func TestAHungOnStoppedDoesNotSwallowTheShutdown(t *testing.T) {
 	s := newStage(t)
 	options := lasting

@@ -524,7 +524,7 @@ export interface ElectionStatus {
   token?: number;
   /** The time for which it leads if no renewal succeeds. It is 0 unless it leads. */
   remainingMs: number;
-  /** The number of times that it was elected. */
+  /** The number of terms that it has begun. */
   terms: number;
   /** Why its last attempt to campaign failed. It is cleared when the candidate is queued or elected. */
   lastError?: Error;

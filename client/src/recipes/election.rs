@@ -22,7 +22,7 @@ use crate::{
     raw::bid::Bid,
     recipes::{
         candidate_health::{CheckFunction, HealthCheck},
-        election_status::{ElectionState, ElectionStatus, RunningWork, StuckLeader, Tracker},
+        election_status::{Campaign, ElectionState, ElectionStatus, StuckLeader, Tracker},
         leader_watch::{Leader, LeaderWatch},
     },
 };
@@ -232,10 +232,10 @@ pub struct LeaderElection {
     pub(super) tracker: Arc<Tracker>,
 }
 
-/// The lease of a candidate that has just been elected.
-pub(super) struct Elected {
+/// The lease of a candidate that has just been elected. Its status shows a campaign until the term begins.
+pub(super) struct Elected<'a> {
     pub(super) lease: Lease,
-    pub(super) running: Arc<RunningWork>,
+    pub(super) campaign: Campaign<'a>,
 }
 
 impl LeaderElection {
@@ -247,7 +247,7 @@ impl LeaderElection {
 
     /// Campaigns. Once the cluster has accepted this candidate, rejected credentials are retried. Dropping
     /// the future withdraws the candidate.
-    pub(super) async fn wait_until_elected(&self) -> Result<Elected, Error> {
+    pub(super) async fn wait_until_elected(&self) -> Result<Elected<'_>, Error> {
         let mut attempt = self.lease().wait_forever().begin()?;
         let campaign = self.tracker.begin_campaign();
         loop {
@@ -256,10 +256,7 @@ impl LeaderElection {
             let is_rejected = step.as_ref().is_err_and(|error| error.failure().code == Code::Unauthenticated);
             let awaits_credentials = is_rejected && campaign.was_accepted();
             match step {
-                Ok(Step::Held(lease)) => {
-                    let running = campaign.elected(lease.hold());
-                    return Ok(Elected { lease, running });
-                }
+                Ok(Step::Held(lease)) => return Ok(Elected { lease, campaign }),
                 Ok(Step::Queued { position, .. }) => {
                     tracing::debug!(target: "tenure_client::election", election = self.name, position, "in the queue")
                 }

@@ -64,18 +64,19 @@ impl LeaderElection {
                 end_of(&last_work).await;
                 self.campaign_while_healthy(&supervisor.health).await
             };
-            let elected = tokio::select! {
+            let Elected { lease, campaign } = tokio::select! {
                 biased;
                 () = supervisor.shutdown.requested() => break,
                 elected = campaign => elected.map_err(RunError::Campaign)?,
             };
             // The shutdown may have been requested while the grant was being handled.
             if supervisor.shutdown.is_requested().await {
-                elected.lease.release_unused();
+                lease.release_unused();
                 break;
             }
-            last_work = Arc::downgrade(&elected.running);
-            let then = supervisor.run_term(elected, &mut work).await;
+            let running = campaign.begin_term(lease.hold());
+            last_work = Arc::downgrade(&running);
+            let then = supervisor.run_term(lease, running, &mut work).await;
             self.call_on_stopped().await;
             if then? != Then::Campaign {
                 break;
@@ -84,7 +85,7 @@ impl LeaderElection {
         tokio::time::timeout(MAX_ABORT_TIME, end_of(&last_work)).await.map_err(|_| RunError::StillRunning)
     }
 
-    async fn campaign_while_healthy(&self, health: &CandidateHealth) -> Result<Elected, Error> {
+    async fn campaign_while_healthy(&self, health: &CandidateHealth) -> Result<Elected<'_>, Error> {
         loop {
             let unhealthy = self.tracker.begin_unhealthy();
             health.passed().await;

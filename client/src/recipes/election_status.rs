@@ -42,7 +42,7 @@ pub struct ElectionStatus {
     pub token: Option<u64>,
     /// How much longer the candidate leads if no renewal succeeds. It is zero unless the candidate is the leader.
     pub remaining: Duration,
-    /// The number of times that the candidate has been elected.
+    /// The number of terms that the candidate has begun.
     pub terms: u64,
     /// Why the last campaign attempt or resignation failed. It is cleared when the candidate is queued or elected.
     pub last_error: Option<Error>,
@@ -176,7 +176,8 @@ impl Campaign<'_> {
         self.0.lock().was_accepted
     }
 
-    pub(super) fn elected(&self, hold: &Arc<Hold>) -> Arc<RunningWork> {
+    /// Shows the candidate as the leader. `on_stopped` must follow.
+    pub(super) fn begin_term(self, hold: &Arc<Hold>) -> Arc<RunningWork> {
         let work = Arc::new(RunningWork { hold: Arc::clone(hold), may_release: AtomicBool::new(true) });
         let mut tracked = self.0.lock();
         tracked.terms += 1;

@@ -16,7 +16,7 @@ use crate::{
     held::{cancellation::Cancellation, lease::Lease, report::StopCause},
     recipes::{
         candidate_health::CandidateHealth,
-        election::{Elected, LeaderElection},
+        election::LeaderElection,
         election_status::RunningWork,
         term::Term,
         term_policy::{Action, Event, Reason, Settings, TermPolicy, Then, WorkEnd},
@@ -45,7 +45,8 @@ impl<F: Future<Output = ()>> Supervisor<'_, F> {
     /// Runs the work of one term, ends the term, and returns what follows it.
     pub(super) async fn run_term<Work>(
         &mut self,
-        Elected { lease, running }: Elected,
+        lease: Lease,
+        running: Arc<RunningWork>,
         start: impl FnOnce(Term) -> Work,
     ) -> Result<Then, RunError>
     where

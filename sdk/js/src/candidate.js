@@ -10,7 +10,8 @@ const RETRY_DELAY_MS = 500;
 /** @typedef {import('./hold.js').Hold} Hold */
 
 export class Candidate {
-  isUnhealthy = false;
+  /** @type {'idle' | 'campaigning' | 'unhealthy'} The state while no term is in progress. */
+  waiting = 'idle';
   isRunning = false;
   /** @type {Promise<unknown>} The work of the last term of `runUntil`, which may be stuck. */
   lastWork = Promise.resolve();
@@ -18,7 +19,6 @@ export class Candidate {
   #guard;
   /** False if the guard had no room for the newest request. */
   #isRegistered = true;
-  #isCampaigning = false;
   #terms = 0;
   /** @type {Error | undefined} */
   #lastError;
@@ -41,7 +41,7 @@ export class Candidate {
   };
 
   /**
-   * Waits until this candidate leads. Once the cluster has accepted it, rejected credentials are retried.
+   * Waits until this candidate is elected. Once the cluster has accepted it, rejected credentials are retried.
    * @param {(onAccepted: () => void) => Promise<Lease>} acquire
    * @param {AbortSignal} signal
    * @returns {Promise<Lease>}
@@ -53,29 +53,32 @@ export class Candidate {
       this.#lastError = undefined;
       this.#wasAccepted = true;
     };
-    this.#isCampaigning = true;
-    try {
-      for (;;) {
-        try {
-          const lease = await acquire(noteAccepted);
-          noteAccepted();
-          this.#terms++;
-          this.#hold = Lease.holdOf(lease);
-          return lease;
-        } catch (thrown) {
-          const error = Object(thrown);
-          if (!signal.aborted) this.#lastError = error;
-          if (!isTemporary(error)) {
-            if (error.status !== 'UNAUTHENTICATED' || !this.#wasAccepted) throw thrown;
-            if (!hasWarned) warn(`the candidate for ${quoted(this.#name)} retries: ${error.message}`);
-            hasWarned = true;
-          }
+    for (;;) {
+      try {
+        const lease = await acquire(noteAccepted);
+        noteAccepted();
+        return lease;
+      } catch (thrown) {
+        const error = Object(thrown);
+        if (!signal.aborted) this.#lastError = error;
+        if (!isTemporary(error)) {
+          if (error.status !== 'UNAUTHENTICATED' || !this.#wasAccepted) throw thrown;
+          if (!hasWarned) warn(`the candidate for ${quoted(this.#name)} retries: ${error.message}`);
+          hasWarned = true;
         }
-        await sleep(RETRY_DELAY_MS, signal);
       }
-    } finally {
-      this.#isCampaigning = false;
+      await sleep(RETRY_DELAY_MS, signal);
     }
+  }
+
+  /**
+   * Shows the candidate as the leader. `onStopped` must follow.
+   * @param {Lease} lease
+   */
+  beginTerm(lease) {
+    this.#terms++;
+    this.waiting = 'idle';
+    this.#hold = Lease.holdOf(lease);
   }
 
   /** @returns {import('../index.d.ts').ElectionStatus} */
@@ -85,9 +88,7 @@ export class Candidate {
     const guarded = this.#isRegistered && Boolean(this.#guard?.isGuarded);
     const status = { token: undefined, remainingMs, terms: this.#terms, lastError: this.#lastError, guarded };
     if (remainingMs > 0) return { ...status, state: 'leading', token: hold?.token };
-    if (this.#isCampaigning) return { ...status, state: 'campaigning' };
-    if (hold) return { ...status, state: 'stopping' };
-    return { ...status, state: this.isUnhealthy ? 'unhealthy' : 'idle' };
+    return { ...status, state: hold ? 'stopping' : this.waiting };
   }
 
   /** @param {number} toleranceMs */

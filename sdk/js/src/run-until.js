@@ -45,6 +45,7 @@ export async function runUntil(parts, signal, work, options) {
         await resign(lease);
         continue;
       }
+      candidate.beginTerm(lease);
       const supervisor = new Supervisor(lease, shutdown.signal, health);
       const { next, error } = await supervisor.run(work);
       candidate.lastWork = Promise.resolve(supervisor.settled);
@@ -57,7 +58,7 @@ export async function runUntil(parts, signal, work, options) {
     ended.abort();
     shutdown.unlink();
     candidate.isRunning = false;
-    candidate.isUnhealthy = false;
+    candidate.waiting = 'idle';
   }
 }
 
@@ -76,7 +77,7 @@ async function campaign({ candidate, acquire }, shutdown, health) {
     health.addEventListener('change', leaveIfSick);
     try {
       await unlessAborted(candidate.lastWork, signal);
-      candidate.isUnhealthy = !health.hasPassed;
+      candidate.waiting = health.hasPassed ? 'campaigning' : 'unhealthy';
       if (health.hasPassed) return await candidate.campaign((accepted) => acquire(signal, accepted), signal);
       await once(health, 'change', { signal });
     } catch (error) {

@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
+import { promiseHooks } from 'node:v8';
 import { LeaseLostError, StillRunningError, StuckLeaderError } from '../index.js';
 import { Renewal } from '../src/renewal.js';
 import { firstEnd, gate, serve, until, warningsOf } from './support.js';
@@ -123,6 +124,15 @@ describe('elections', { concurrency: 4 }, () => {
       await Promise.all([stop(), running]);
       await until(async () => (await holder.get('a')).waiters === 0);
     }
+  });
+
+  test('a candidate that has reported leading runs its work and onStopped', async (t) => {
+    const election = (await serve(t)).client().election('a');
+    const [shutdown, events] = [new AbortController(), []];
+    // The hook runs between any two steps of the call, so the shutdown comes at the earliest possible moment.
+    t.after(promiseHooks.onBefore(() => election.isLeader() && shutdown.abort()));
+    await election.runUntil(shutdown.signal, () => events.push('started'), { onStopped: () => events.push('stopped') });
+    assert.deepEqual([events, election.status().terms], [['started', 'stopped'], 1]);
   });
 
   test('stuck work fails the liveness check, and delays the next campaign', async (t) => {

@@ -75,6 +75,17 @@ def test_no_term_begins_after_the_shutdown_is_set(client, shutdown, monkeypatch)
     assert len(client.history("a")) == 1
 
 
+def test_a_candidate_that_has_reported_leading_calls_on_stopped(client):
+    election, stopped = client.election("a"), threading.Event()
+
+    class SetOnceLeading(threading.Event):
+        def is_set(self):
+            return bool(election.status().terms)
+
+    election.run_until(SetOnceLeading(), lambda term: term.cancelled.wait(), on_stopped=stopped.set)
+    assert stopped.is_set() and election.status().terms == 1
+
+
 def test_a_standby_leaves_the_queue_at_a_shutdown_and_at_a_close(client, connect, pool, shutdown):
     with client.lease("a"):
         other = connect()

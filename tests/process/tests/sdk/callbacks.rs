@@ -1,8 +1,9 @@
 //! The callbacks of an election: their order, and callbacks that panic or hang.
 
 use std::{
-    future::{Ready, pending},
+    future::{Ready, pending, poll_fn, ready},
     sync::{Arc, Mutex, mpsc},
+    task::Poll,
     time::Duration,
 };
 
@@ -91,6 +92,25 @@ async fn on_stopped_follows_a_panic_of_the_work_but_no_mere_campaign() -> anyhow
     // The lease of that term is left to expire, so this call only waits.
     soon(election.run_until(tokio::time::sleep(SECOND / 2), work)).await??;
     ensure!(stops.len() == 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn candidate_that_has_reported_leading_runs_its_work_and_on_stopped() -> anyhow::Result<()> {
+    let server = server()?;
+    let (event, mut events) = unbounded_channel();
+    let stopped = event.clone();
+    let election = server.client().election("main").on_stopped(move || stopped.send("stopped").unwrap()).build()?;
+    // The call polls its shutdown between the grant and the work, so this one comes at the earliest possible moment.
+    let shutdown = poll_fn(|_| if election.is_leader() { Poll::Ready(()) } else { Poll::Pending });
+    let work = |_| {
+        event.send("started").unwrap();
+        ready(Ok(()))
+    };
+    soon(election.run_until(shutdown, work)).await??;
+    ensure!(election.status().terms == 1);
+    ensure!(events.len() == 2, "the term had no work, or no on_stopped");
+    ensure!([events.try_recv()?, events.try_recv()?] == ["started", "stopped"]);
     Ok(())
 }
 

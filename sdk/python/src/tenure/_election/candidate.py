@@ -24,7 +24,7 @@ class Candidate:
 
     def campaign(self) -> Job[Hold]:
         """Starts a campaign."""
-        return Job.call(self.session, self._campaign(), self.session.release)
+        return Job.call(self.session, campaign(self.session, self.named_spec, self.tracker), self.session.release)
 
     def begin_run(self, run: object) -> None:
         """Raises Misuse if another `run_until` is in progress."""
@@ -33,14 +33,5 @@ class Candidate:
 
     def end_run(self) -> None:
         """Permits the next `run_until`."""
-        self.tracker.is_unhealthy = False
+        self.tracker.is_campaigning = self.tracker.is_unhealthy = False
         self._runs.clear()
-
-    async def _campaign(self) -> Hold:
-        self.tracker.campaigns += 1
-        try:
-            hold = await campaign(self.session, self.named_spec, self.tracker)
-            self.tracker.note_elected(hold)
-            return hold
-        finally:
-            self.tracker.campaigns -= 1

@@ -137,6 +137,7 @@ class Run:
         if self._is_shutting_down or not self._health.has_passed or hold.is_over(or_yield=True):
             self._end_term(self._session.release(hold))
             return True
+        self._candidate.tracker.begin_term(hold)
         supervision = Supervision(*self._callbacks.start_work(hold))
         self._candidate.last_work = supervision.work
         supervision.work.done.listen(self._wake)
@@ -165,10 +166,11 @@ class Run:
             self._hold = job.wait()
             return None
         is_stuck = candidate.last_work and not candidate.last_work.done.is_set
+        candidate.tracker.is_campaigning = self._health.has_passed and not is_stuck
         if job and not self._health.has_passed:
             job.abandon()
             self._campaign = None
-        elif not job and self._health.has_passed and not is_stuck:
+        elif not job and candidate.tracker.is_campaigning:
             self._campaign = candidate.campaign()
             self._campaign.listen(self._wake)
         return math.inf

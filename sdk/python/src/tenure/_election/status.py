@@ -27,7 +27,7 @@ class ElectionStatus:
     remaining: float
     """The seconds for which it leads if no renewal succeeds. It is 0 unless it leads."""
     terms: int
-    """The number of times that it was elected."""
+    """The number of terms that it has begun."""
     last_error: TenureError | None
     """Why its last attempt to campaign failed. It is cleared when the candidate is queued or elected."""
     guarded: bool = False
@@ -41,11 +41,9 @@ class Tracker:
         self._guard = guard
         # The flag is set if the guard had no room for the newest request.
         self.is_unregistered = False
-        # The number of campaigns in progress. Only the background thread changes it.
-        self.campaigns = 0
         # The releases of its abandoned requests that are on their way. Only the background thread uses them.
         self.withdrawals: set[asyncio.Task[Any]] = set()
-        self.is_unhealthy = False
+        self.is_campaigning = self.is_unhealthy = False
         self._terms = 0
         # There are several only if stuck work has outlived its term. A lease that nobody refers to has no work.
         self._holds: tuple[weakref.ref[Hold], ...] = ()
@@ -56,10 +54,11 @@ class Tracker:
         """Notes that the cluster has queued or elected the candidate."""
         self.last_error, self.was_accepted = None, True
 
-    def note_elected(self, hold: Hold) -> None:
-        """Notes a new term."""
+    def begin_term(self, hold: Hold) -> None:
+        """Shows the candidate as the leader. `on_stopped` must follow."""
         self._holds = tuple(map(weakref.ref, [*self._working(), hold]))
         self._terms += 1
+        self.is_campaigning = False
 
     def status(self) -> ElectionStatus:
         """Returns the present state."""
@@ -68,7 +67,7 @@ class Tracker:
         rest = self._terms, self.last_error, guarded
         if holds and (remaining := holds[-1].remaining()):
             return ElectionStatus("leading", holds[-1].token, remaining, *rest)
-        if self.campaigns:
+        if self.is_campaigning:
             return ElectionStatus("campaigning", None, 0.0, *rest)
         if holds:
             return ElectionStatus("stopping", None, 0.0, *rest)

@@ -65,23 +65,20 @@ final class Candidacy {
         lastError = failure;
     }
 
-    /** Makes a lease visible to the queries, until it is released or its work has ended. */
-    void track(Lease lease) {
+    /** Shows the candidate as the leader, until its work has ended. onStopped must follow. */
+    void beginTerm(Lease lease) {
+        terms.incrementAndGet();
         lastLease = lease;
     }
 
-    void countTerm() {
-        terms.incrementAndGet();
-    }
-
     private static boolean isInUse(Lease lease) {
-        return !lease.hold.isReleased() && (lease.work == null || !lease.work.hasEnded());
+        return !lease.hold.isReleased() && !lease.work.hasEnded();
     }
 
     /** Returns whether work that was given up still runs. */
     boolean hasStuckWork() {
         Lease lease = inUse();
-        return lease != null && lease.work != null && lease.work.givenUpAt() != Long.MAX_VALUE;
+        return lease != null && lease.work.givenUpAt() != Long.MAX_VALUE;
     }
 
     private Lease inUse() {
@@ -118,8 +115,7 @@ final class Candidacy {
         if (lease == null) {
             return;
         }
-        long givenUpAt = lease.work == null ? Long.MAX_VALUE : lease.work.givenUpAt();
-        if (now - Math.min(lease.hold.deadline(), givenUpAt) > tolerance && isInUse(lease)) {
+        if (now - Math.min(lease.hold.deadline(), lease.work.givenUpAt()) > tolerance && isInUse(lease)) {
             throw new StillRunningException(lease.name(), lease.token());
         }
     }

@@ -166,7 +166,6 @@ final class ElectionRun {
             long stepDowns = signals.stepDowns();
             if (signals.mayCampaign()) {
                 driver = new TermDriver(lease, request.duration().toNanos(), signals, stepDowns, work);
-                candidacy.track(lease);
                 notifier.offer(new Election.Leader(lease.holder(), lease.token(), request.data().clone()));
                 hasStarted = driver.start(candidacy);
             }

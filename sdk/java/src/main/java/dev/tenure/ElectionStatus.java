@@ -9,7 +9,7 @@ import java.util.OptionalLong;
  *
  * @param token the fencing token, while the candidate leads
  * @param remaining how much longer it leads if no renewal succeeds, or zero unless it leads
- * @param terms the number of times that it was elected
+ * @param terms the number of terms that it has begun
  * @param lastError why its last attempt to campaign failed, until it is queued or elected
  * @param guarded true if it registers with {@code tenure guard}, and the guard has confirmed that it watches this
  *     process

@@ -51,7 +51,7 @@ final class TermDriver {
         boolean hasStarted = false;
         try {
             if (!term.refresh()) {
-                candidacy.countTerm();
+                candidacy.beginTerm(lease);
                 // This comes first, because the work may fill the heap at once.
                 watchdog.arm();
                 worker.start();

@@ -63,6 +63,24 @@ final class RunUntilTests {
         equal(List.of(calls.get(), state("until-never")), List.of(0, "MISSING"));
     }
 
+    public static void aCandidateThatHasReportedLeadingCallsOnStopped() throws Exception {
+        var client = client();
+        // The shutdown races with the start of the work, so one round proves little.
+        for (int round = 0; round < 50; round++) {
+            var calls = new AtomicInteger();
+            Election election = client.lease("until-leading").election().onStopped(calls::incrementAndGet);
+            var shutdown = new CompletableFuture<Void>();
+            var running = runUntil(election, shutdown, Term::awaitCancellation);
+            long deadline = Clock.now() + 30 * Clock.SECOND;
+            while (!election.isLeader() && Clock.now() < deadline) {
+                Thread.yield();
+            }
+            shutdown.complete(null);
+            running.get();
+            equal(List.of(calls.get(), election.status().terms()), List.of(1, 1L));
+        }
+    }
+
     public static void aStandbyLeavesTheQueueAtAnyKindOfShutdown() throws Exception {
         Client other = client();
         other.lease("until-standby").duration(LONG).acquire();
