@@ -130,7 +130,7 @@ def test_a_waiter_outlasts_the_streams_that_nginx_resets(start: Start, cluster: 
             cluster.start(node)
             cluster.wait_until_ready()
         waiter.says("waiting at position 1", times=2)
-        tenure(cluster, "revoke", "report")
+        tenure(cluster, "revoke", "report", "--holder-is-dead")
         waiter.says("working")
 
 

@@ -95,8 +95,9 @@ def test_a_token_signs_in_and_shows_only_what_it_allows(guarded, new_page):
     for html in (page.content(), event):
         assert "secret-holder" not in html and "Revoke" not in html and "Ask to yield" not in html
 
+    form = "name=shared&holder_is_dead=on"
     for verb, status in (("revoke", 403), ("yield", 403), ("release", 409)):
-        answer = console.send("POST", f"/ui/leases/{key}/{verb}?token={token}", "name=shared", {"Origin": console.url})
+        answer = console.send("POST", f"/ui/leases/{key}/{verb}?token={token}", form, {"Origin": console.url})
         assert answer.status == status
     assert "renewed" in alice.renew(token)
     page.get_by_role("button", name="Sign out").click()
