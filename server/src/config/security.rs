@@ -40,7 +40,7 @@ pub struct TlsSettings {
     pub key: PathBuf,
     /// The PEM file with the certificates of the authorities that sign for this cluster.
     pub ca: PathBuf,
-    /// The PEM file with revocation lists of these authorities. `None`: see [`Self::revocation_file`].
+    /// The PEM file with revocation lists of these authorities. `None`: `ca` with the extension `crl`, if it exists.
     pub crl: Option<PathBuf>,
 }
 
