@@ -470,6 +470,14 @@ tests:
         exp_samples: [{ labels: '{alertname="TenureDiskHangs",job="tenure-faulty"}', value: 1 }]
   - interval: 1m
     input_series:
+      - { series: 'tenure_queue_delay_seconds{job="tenure-faulty"}', values: 0.3x40 }
+      - { series: 'tenure_queue_delay_seconds{job="tenure-sound"}', values: 0.1x28 0.1 2 0x10 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureOverloaded",job="tenure-faulty"}', value: 1 }]
+  - interval: 1m
+    input_series:
       - { series: 'tenure_disk_free_bytes{job="tenure-faulty"}', values: 150x40 }
       - { series: 'tenure_disk_free_bytes{job="tenure-sound"}', values: 250x40 }
       - { series: 'tenure_disk_needed_bytes{job="tenure-faulty"}', values: 100x40 }

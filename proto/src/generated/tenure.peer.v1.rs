@@ -1139,8 +1139,8 @@ pub struct VoteRequest {
     /// The entry that set the candidate's latest membership, in which the candidate has found its own replica id.
     #[prost(message, optional, tag = "4")]
     pub membership: ::core::option::Option<LogId>,
-    /// For a pre-vote: the candidate cannot connect to the raft leader. A voter that has also seen the leader's connection
-    /// close and cannot connect need not wait for the election timeout.
+    /// For a pre-vote: the candidate suspects the raft leader. A voter that has seen the leader's connection close and
+    /// cannot connect need not wait for the election timeout.
     #[prost(bool, tag = "5")]
     pub leader_is_gone: bool,
 }
@@ -1440,6 +1440,9 @@ pub struct Vitals {
     /// True if it was added to become a voter.
     #[prost(bool, tag = "14")]
     pub becomes_voter: bool,
+    /// The longest time for which requests have recently waited for the thread that serves clients, in milliseconds.
+    #[prost(uint64, tag = "15")]
+    pub queue_delay_ms: u64,
 }
 /// The connections of a port.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

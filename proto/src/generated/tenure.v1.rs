@@ -555,6 +555,10 @@ pub struct RenewResponse {
     /// Send the next renewal within this time: a third of the shortest duration renewed here.
     #[prost(message, optional, tag = "3")]
     pub renew_within: ::core::option::Option<::prost_types::Duration>,
+    /// True if requests wait for the CPU at this replica and at others. Do not send the next renewal twice because its
+    /// response is slow: that would make all responses slower.
+    #[prost(bool, tag = "4")]
+    pub overloaded: bool,
 }
 /// The result of one RenewItem.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

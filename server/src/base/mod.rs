@@ -12,6 +12,7 @@ pub(crate) mod memory;
 pub(crate) mod overlap;
 pub(crate) mod pause;
 pub(crate) mod pulse;
+pub(crate) mod queue_delay;
 pub(crate) mod remedy;
 pub(crate) mod supervisor;
 pub(crate) mod telemetry;

@@ -76,7 +76,7 @@ reasons! {
     TOO_MANY_ENDED: ResourceExhausted, retry ms(1_000), "Retry after the RetryInfo delay. Use numbered request ids, as the SDKs do.";
     /// The Raft leader's queue is full.
     OVERLOADED: ResourceExhausted, retry ms(100), "Retry after the RetryInfo delay, doubling it each time.";
-    /// The client's address has too many calls on this replica, or the caller is at its call or connection quota.
+    /// The client's address has too many calls or unread responses, or the caller is at its call or connection quota.
     TOO_MANY_CALLS: ResourceExhausted, retry ms(500), "Wait for responses before sending more calls, or use another replica.";
     /// The replica has reached its watch limit, or the caller has reached its watch quota.
     TOO_MANY_WATCHES: ResourceExhausted, retry ms(1_000), "Watch on another replica.";

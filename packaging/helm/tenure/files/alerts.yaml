@@ -123,6 +123,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: More than 1 % of the calls take over 150 ms. Check the processor and the disk.
+      - alert: TenureOverloaded
+        expr: tenure_queue_delay_seconds >= 0.25
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Requests wait for the CPU. Leases are lost when the wait nears a third of their duration. Add CPU or learners.
       - alert: TenureProposalsFailing
         expr: increase(tenure_proposals_failed_total[15m]) > 10
         for: 5m

@@ -90,7 +90,7 @@ fn answer(
     let (service, router, permissions) = (service.clone(), router.clone().routine(is_routine), permissions.clone());
     async move {
         if renew.tokens.is_empty() {
-            return Ok(v1::RenewResponse { header: service.header(), results: Vec::new(), renew_within: None });
+            return Ok(v1::RenewResponse { header: service.header(), ..v1::RenewResponse::default() });
         }
         let lost = lost::take_lost(&service.parts, &permissions, &mut renew).await;
         let n = renew.tokens.len();
@@ -109,6 +109,8 @@ fn answer(
         if permissions.are_audited() {
             lost::record_holds_of_others(&service.parts, &permissions, &outcome.lost);
         }
+        let longest = outcome.durations_ms.iter().max().map_or_default(|ms| Duration::from_millis((*ms).into()));
+        let overloaded = service.parts.members.queue_delay.forbids_hedges(longest);
         let (mut results, renew_within) = results(outcome, lost);
         if !data.is_empty() {
             let publisher = holder_data::Publisher {
@@ -119,7 +121,7 @@ fn answer(
             // The box keeps the future of every other renewal small.
             Box::pin(publisher.publish_all(data, &mut results)).await;
         }
-        Ok(v1::RenewResponse { header: service.header(), results, renew_within })
+        Ok(v1::RenewResponse { header: service.header(), results, renew_within, overloaded })
     }
     .boxed()
 }

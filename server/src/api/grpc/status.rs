@@ -343,6 +343,16 @@ pub(crate) fn unknown_answer() -> Status {
     UNKNOWN_ANSWER.status("the Raft leader sent a response that this replica does not understand")
 }
 
+pub(crate) fn unread_responses() -> Status {
+    TOO_MANY_CALLS.status("too many responses are unread at this replica; read or cancel earlier calls")
+}
+
+pub(crate) fn unread_responses_after_write() -> Status {
+    OUTCOME_UNKNOWN.status(
+        "this may have been applied, but too many responses are unread at this replica; read or cancel earlier calls",
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -391,6 +401,8 @@ mod tests {
             (too_many_lists(TooManyLists::InAll), TOO_MANY_LISTS),
             (too_many_lists(TooManyLists::OfSource), TOO_MANY_LISTS),
             (beginning_gone(), TOO_MANY_LISTS),
+            (unread_responses(), TOO_MANY_CALLS),
+            (unread_responses_after_write(), OUTCOME_UNKNOWN),
         ];
         check(cases);
     }

@@ -25,7 +25,8 @@ use crate::{
     api::access::{Access, AccessLayer},
     ports::{
         admission::{
-            self, BodyRule, Budget, Busy, CallsLayer, HTTP2_PREFACE_BYTES, Http2Settings, Port, Rules, StandbyPaths,
+            self, BodyRule, Budget, Busy, CallsLayer, HTTP2_PREFACE_BYTES, Http2Settings, NoRoom, Port, Rules,
+            StandbyPaths,
         },
         net::Incoming,
     },
@@ -47,11 +48,13 @@ const MAX_BROKEN_STREAMS: usize = 1_024;
 const MAX_HEADER_BYTES: u32 = 16 << 10;
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
-/// The bytes of one response that wait for the socket.
-const MAX_SEND_BUFFER: usize = 400 << 10;
-/// The memory that h2 may spend on small DATA frames that no call has taken yet, at about 256 bytes each. A connection
-/// reads at most 19,000 messages until each of its calls has had a turn.
-const SMALL_FRAME_BUDGET: usize = 8 << 20;
+/// The bytes of one response that may wait for the socket before more of it is made. They count as unsent, so a small
+/// buffer lets more streams share a slow connection.
+const MAX_SEND_BUFFER: usize = 64 << 10;
+/// h2's budget for small DATA frames is off, because it never gives back what it charges for the late frames of a reset
+/// stream. Turns bound these frames instead: a connection reads 256 bytes for each call that it lets proceed, and every
+/// call then takes all of its frames from h2.
+const SMALL_FRAME_BUDGET: usize = usize::MAX;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time in which the first bytes of HTTP/2 must arrive, so that a silent connection does not keep a descriptor for
@@ -111,6 +114,30 @@ fn body_rule(path: &str) -> BodyRule {
     }
 }
 
+/// The methods that change nothing, in any service.
+const READS: [&str; 11] = [
+    "Watch",
+    "Get",
+    "List",
+    "History",
+    "Explain",
+    "ListEnded",
+    "Status",
+    "Backup",
+    "WhoAmI",
+    "CheckAccess",
+    "ServerReflectionInfo",
+];
+
+/// Returns the error for a response that finds no room. Any call but a read may have taken effect by then.
+fn no_room(path: &str) -> NoRoom {
+    if path.rsplit_once('/').is_some_and(|(_, method)| READS.contains(&method)) {
+        super::status::unread_responses
+    } else {
+        super::status::unread_responses_after_write
+    }
+}
+
 /// Builds Tenure's own services.
 fn own_routes(service: &Arc<Service>) -> Routes {
     let leases = LeaseServiceServer::new(Leases(service.clone()))
@@ -140,6 +167,7 @@ fn guarded(service: &Service, routes: Routes) -> Grpc {
         rule: body_rule,
         is_priority: |path| PRIORITY_CALLS.contains(&path),
         add_reason: Some(super::status::reasoned),
+        unread: Some(no_room),
     };
     let access = AccessLayer(service.parts.access.clone());
     Grpc::new(service.parts.measure.layer(calls.layer(access.layer(routes.prepare()))))

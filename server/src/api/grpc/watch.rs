@@ -25,12 +25,10 @@ use crate::{
     storage::wire::public::judged_to_wire,
 };
 
-/// The limits of one response: the number of its events, and the size at which no more are added.
+/// The limits of one response: the number of its events, and the size at which no more are added. A stream keeps a
+/// buffer as large as its largest response.
 const MAX_EVENTS: usize = 500;
-const MAX_BYTES: usize = 256 << 10;
-/// The same size limit for the leases that a watch begins with. It is smaller, because a client that reads nothing
-/// makes the replica keep one such response for each of its watches.
-const MAX_INITIAL_BYTES: usize = 32 << 10;
+const MAX_BYTES: usize = 32 << 10;
 /// The longest time for which a stream is silent before it sends a bookmark. The SDKs give up after 8 s.
 const BOOKMARK_INTERVAL_MS: u64 = 5_000;
 /// The number of moments within that time at which bookmarks are sent. All streams of a connection have the same one, so
@@ -142,7 +140,7 @@ impl Initial {
             Self::Lease(lease) => Ok(vec![*lease]),
             Self::Leases(mut listing) => {
                 let leases = if listing.rest().is_some() {
-                    listing.next(PieceLimits { leases: MAX_EVENTS, bytes: MAX_INITIAL_BYTES }).await?
+                    listing.next(PieceLimits { leases: MAX_EVENTS, bytes: MAX_BYTES }).await?
                 } else {
                     Vec::new()
                 };

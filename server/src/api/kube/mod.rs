@@ -12,6 +12,7 @@ mod port;
 mod replica;
 #[cfg(test)]
 mod tests;
+mod unsent;
 mod watching;
 
 pub(crate) use browsers::BrowserGuard;

@@ -15,6 +15,7 @@ use tower::ServiceExt as _;
 use super::{
     BrowserGuard, errors,
     replica::{API, Replica},
+    unsent::{self, WatchAccount},
 };
 use crate::{
     api::{
@@ -124,13 +125,17 @@ pub(crate) async fn serve(
         if let Err(refusal) = browsers.check(&request) {
             return std::future::ready(Ok(refuse_page(&service, &request, &refusal))).left_future();
         }
-        let request = admission::limited(request, BODY);
+        let mut request = admission::limited(request, BODY);
         if Gateway::serves(request.uri().path()) {
-            return gateway.answer(request).map(Ok).left_future().right_future();
+            return unsent::through_gateway(&gateway, request).map(Ok).left_future().right_future();
         }
+        let account = WatchAccount::default();
+        request.extensions_mut().insert(account.clone());
         let answering = kubernetes.clone().oneshot(request.map(|body| body.map_err(errors::of_body)));
         answering
-            .map_ok(|response: http::Response<tenure_kube::Body>| response.map(Body::new))
+            .map_ok(move |response: http::Response<tenure_kube::Body>| {
+                response.map(|body| account.limit(Body::new(body)))
+            })
             .right_future()
             .right_future()
     });

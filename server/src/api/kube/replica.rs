@@ -12,7 +12,7 @@ use tenure_kube::{
 };
 use tenure_lease::{LeaseKey, UnixMillis};
 
-use super::{errors, listing::Leases, watching::Changes};
+use super::{errors, listing::Leases, unsent::WatchAccount, watching::Changes};
 use crate::{
     api::{
         access::{self, CallKind, Permissions},
@@ -99,6 +99,11 @@ impl Store for Replica {
         };
         if let Some(holder) = connection.as_ref().filter(|_| kind == RequestKind::Update) {
             holder.note_holder();
+        }
+        if kind == RequestKind::Watch
+            && let (Some(connection), Some(account)) = (&connection, request.extensions.get::<WatchAccount>())
+        {
+            account.open(connection);
         }
         let is_forwarded = permissions.principal().is_some_and(|principal| principal.front_proxy().is_some());
         let process = is_forwarded.then(|| access::process_of(&request.headers).unwrap_or_default().to_owned());

@@ -215,6 +215,8 @@ impl Sources {
         by_port("connections_standby", "Number of open standby connections on a port", Port::standbys);
         by_port("connections_limit", "Maximum number of connections on a port", |port| port.rules.connections);
         by_port("unfinished_request_bytes", "Bytes of partially received requests", Port::unfinished);
+        let help = "Longest time for which requests have waited for the thread that serves clients, in the last 5 s";
+        page.0.register("queue_delay_seconds", help, ConstGauge::new(self.members.queue_delay.recent().as_secs_f64()));
     }
 
     fn files(&self, page: &mut Page<'_>) {

@@ -235,7 +235,7 @@ pub(crate) async fn serve(
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20)
-        .layer(CallsLayer { rule: body_rule, is_priority: |_| true, add_reason: None })
+        .layer(CallsLayer { rule: body_rule, is_priority: |_| true, add_reason: None, unread: None })
         .add_service(service)
         .add_service(pages)
         .serve_with_incoming_shutdown(port.guard(incoming), draining.clone().cancelled_owned());

@@ -72,13 +72,14 @@ impl Consensus {
             }
             futures::future::ready(checked.and_then(|it| it.map_err(|status| *refusal_slot.lock() = Some(status)).ok()))
         });
-        let this = self.clone();
         let answers = self.inner.raft.stream_append(requests).map(move |answer| {
             let result = answer.map_err(stopped)?;
-            if result.is_err() {
+            if result.is_ok() {
+                stream.on_accepted();
+            } else {
                 stream.on_orderly_end();
             }
-            Ok(this.respond(&result))
+            Ok(wire::appended_to(&result))
         });
         let last = futures::stream::once(async move { refusal.lock().take() })
             .filter_map(|status| futures::future::ready(status.map(Err)));
@@ -98,9 +99,9 @@ impl Consensus {
         let response = match tokio::time::timeout(HEARTBEAT_WAIT, &mut handled).await {
             Ok(response) => response,
             Err(_) if self.inner.log.has_voted_after(&vote) => handled.await,
-            Err(_) => return Ok(self.respond(&Ok(None))),
+            Err(_) => return Ok(self.respond(&vote, &Ok(None))),
         };
-        Ok(self.respond(&response.map_err(stopped)?))
+        Ok(self.respond(&vote, &response.map_err(stopped)?))
     }
 
     fn check_append(
@@ -135,9 +136,9 @@ impl Consensus {
         std::mem::replace(&mut self.inner.refused_leaders.lock(), voters)
     }
 
-    fn respond(&self, result: &AppendResult<TypeConfig>) -> pb::AppendResponse {
+    fn respond(&self, vote: &Vote, result: &AppendResult<TypeConfig>) -> pb::AppendResponse {
         if result.is_ok() {
-            self.inner.election.on_leader_contact();
+            self.inner.election.on_leader_contact(*vote.leader_id());
         }
         wire::appended_to(result)
     }
@@ -243,7 +244,7 @@ impl Consensus {
         failpoint::pass("install_after_adopt");
         let installed = self.inner.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: file }).await;
         let response = installed.map_err(|fatal: Fatal<TypeConfig>| stopped(fatal))?;
-        self.inner.election.on_leader_contact();
+        self.inner.election.on_leader_contact(*vote.leader_id());
         Ok(pb::InstallSnapshotResponse { vote: Some(wire::vote_to(&response.vote)) })
     }
 

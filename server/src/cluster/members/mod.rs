@@ -43,6 +43,7 @@ use crate::{
     base::{
         backoff::{Backoff, RETRY_DELAY},
         clock::Clock,
+        queue_delay::QueueDelay,
     },
     cluster::{
         consensus::{Consensus, RaftLeadership},
@@ -90,6 +91,7 @@ pub(crate) struct Members {
     stays_learner: bool,
     client_ports: Arc<[Arc<Port>]>,
     readiness: Readiness,
+    pub(crate) queue_delay: QueueDelay,
     /// The lock of a raft leader that checks a change of the members and makes it.
     changing: Arc<tokio::sync::Mutex<()>>,
     /// The reading of the machine's clock at the start, which tells this process from a clone.
@@ -125,6 +127,7 @@ impl Members {
             raft_leader: Arc::default(),
             process_id: clock.readings().boottime_ns,
             readiness: Readiness::new(),
+            queue_delay: QueueDelay::default(),
             clock,
             health: Arc::default(),
             vitals: Arc::default(),
@@ -139,9 +142,14 @@ impl Members {
         }
     }
 
-    /// Names the ports for clients and their readiness, of which this replica tells the others.
-    pub(crate) fn serving_at(self, client_ports: Vec<Arc<Port>>, readiness: Readiness) -> Self {
-        Self { client_ports: client_ports.into(), readiness, ..self }
+    /// Names the ports for clients, their readiness and their delay, of which this replica tells the others.
+    pub(crate) fn serving_at(
+        self,
+        client_ports: Vec<Arc<Port>>,
+        readiness: Readiness,
+        queue_delay: QueueDelay,
+    ) -> Self {
+        Self { client_ports: client_ports.into(), readiness, queue_delay, ..self }
     }
 
     pub(crate) fn process_id(&self) -> u64 {

@@ -112,6 +112,7 @@ impl Members {
             client_ports: self.client_ports.iter().map(use_of).collect(),
             unserved_ms: u64::try_from(self.readiness.unserved_for().as_millis()).unwrap_or(u64::MAX),
             becomes_voter: self.identity.becomes_voter(),
+            queue_delay_ms: u64::try_from(self.queue_delay.recent().as_millis()).unwrap_or(u64::MAX),
         }
     }
 
@@ -169,6 +170,12 @@ impl Members {
         let record = self.vitals.lock();
         let answers = record.others.values().filter(|heard| !heard.is_silent).filter_map(|heard| heard.vitals.as_ref());
         answers.map(|vitals| &vitals.address_of_caller).find(|address| !address.is_empty()).cloned()
+    }
+
+    fn queue_delays_of_others(&self) -> Vec<Duration> {
+        let record = self.vitals.lock();
+        let answers = record.others.values().filter(|heard| !heard.is_silent).filter_map(|heard| heard.vitals.as_ref());
+        answers.map(|vitals| Duration::from_millis(vitals.queue_delay_ms)).collect()
     }
 
     /// Tells whether a member has said that it must not be promoted. `None`: it has not answered.
@@ -244,6 +251,7 @@ impl Members {
                 self.forget_connections();
             }
             self.ask_others(|_| false).await;
+            self.queue_delay.compare_with(self.queue_delays_of_others());
             if let Some(index) = self.reports().outvoted_at(self.consensus.node_id()) {
                 self.consensus.stop_as_diverged(&format!(
                     "after entry {index}, this replica has a different lease table from the quorum. Its data or its \

@@ -125,6 +125,12 @@ impl Timing {
         (SYNCS_TO_WAIT * sync).min(MAX_WAIT_FOR_SYNCS).max(self.wait_for_distance(self.distance.farthest))
     }
 
+    /// Returns the silence before which a raft leader is not replaced, if one has recently come back after `gap`.
+    /// An election would only add to the load that makes it slow. The limit lets a term of 2 s survive a failover.
+    pub(crate) fn wait_after_gap(&self, gap: Duration) -> Duration {
+        (3 * gap).clamp(self.election(), self.election() * 5 / 2)
+    }
+
     /// Returns the time after a vote in which this replica must not stand. An election takes round trips, a sync at the
     /// candidate and one at each voter. If the next one began before its end, nobody would ever be elected.
     pub(crate) fn wait_after_vote(&self, sync: Duration) -> Duration {
@@ -139,9 +145,9 @@ impl Timing {
         3 * self.election() + self.wait_after_vote(sync)
     }
 
-    /// Returns the silence after which a follower tries the port of the raft leader. The check ends at about the time
-    /// of the leader's lease.
-    pub(crate) fn port_check(&self) -> Duration {
+    /// Returns the silence after which a follower suspects the raft leader. It is then ready for the first pre-vote of
+    /// another follower.
+    pub(crate) fn suspicious_silence(&self) -> Duration {
         (self.election() * 5 / 6).saturating_sub(self.distance.farthest)
     }
 
@@ -152,9 +158,8 @@ impl Timing {
         (time_for_exchange(round_trip) / 2).max(MIN_QUICK_CONNECT)
     }
 
-    /// Returns the silence after which a raft leader is replaced whose port cannot be reached. Its lease has then ended
-    /// at all near voters.
-    pub(crate) fn silence_of_unreachable(&self) -> Duration {
+    /// Returns the silence after which a raft leader is replaced. Its lease has then ended at all near voters.
+    pub(crate) fn silence_before_pre_votes(&self) -> Duration {
         self.election() + CONTACT_MARGIN
     }
 
@@ -233,8 +238,8 @@ mod tests {
                 }
                 assert!(wait <= MAX_WAIT_FOR_SYNCS, "{timing:?}");
             }
-            assert!(timing.port_check() + timing.distance.farthest < timing.election(), "{timing:?}");
-            assert!(timing.silence_of_unreachable() > timing.wait_after_contact(Duration::ZERO), "{timing:?}");
+            assert!(timing.suspicious_silence() + timing.distance.farthest < timing.election(), "{timing:?}");
+            assert!(timing.silence_before_pre_votes() > timing.wait_after_contact(Duration::ZERO), "{timing:?}");
             assert!(timing.turn() > 2 * timing.distance.farthest, "{timing:?}");
         }
     }

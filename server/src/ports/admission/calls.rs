@@ -1,5 +1,5 @@
-//! The layer that every call of a port passes through: it keeps the connection from being idle, limits the request,
-//! enforces the deadline, and gives a reason to errors that have none.
+//! The layer that every call of a port passes through: it keeps the connection from being idle, limits the request and
+//! the unsent response, enforces the deadline, and gives a reason to errors that have none.
 
 use std::{
     convert::Infallible,
@@ -15,15 +15,8 @@ use http_body::{Frame, SizeHint};
 use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service};
 
-use super::{BodyRule, Caller, CountedMemory, body::LimitedBody, port::CallUnderWay};
-use crate::ports::reasons::{TOO_MANY_CALLS, TOO_MANY_LISTS};
-
-/// The call whose answers have megabytes, which stay in memory until the client has read them.
-const LIST_PATH: &str = "/tenure.v1.LeaseService/List";
-/// The memory for pages that are not read yet. A source address that has more than its share of it gets no more.
-const MAX_UNREAD_BYTES: usize = 256 << 20;
-/// The size of a page that takes no more memory than any call, and is never refused.
-const SMALL_PAGE_BYTES: usize = 8 << 10;
+use super::{BodyRule, Caller, Unsent, body::LimitedBody};
+use crate::ports::reasons::TOO_MANY_CALLS;
 
 /// Wraps the services of a port that [`super::Port::guard`] guards.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +27,13 @@ pub(crate) struct CallsLayer {
     pub(crate) is_priority: fn(&str) -> bool,
     /// Adds a reason to an error that has none. `None` for the peer port, where nobody needs one.
     pub(crate) add_reason: Option<fn(Status) -> Status>,
+    /// Returns the error that ends a call of a path whose response finds no room. `None` for the peer port, whose
+    /// responses are never refused.
+    pub(crate) unread: Option<fn(&str) -> NoRoom>,
 }
+
+/// Makes the error for a response that finds no room.
+pub(crate) type NoRoom = fn() -> Status;
 
 /// The service that [`CallsLayer`] makes.
 #[derive(Clone, Debug)]
@@ -65,15 +64,21 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let CallsLayer { rule, is_priority, add_reason } = self.layer;
+        let CallsLayer { rule, is_priority, add_reason, unread } = self.layer;
+        let is_priority = is_priority(request.uri().path());
         let caller = request.extensions().get::<Caller>().cloned();
-        let call = caller.as_ref().and_then(|caller| caller.begin_call(is_priority(request.uri().path())));
+        let call = caller.as_ref().and_then(|caller| caller.begin_call(is_priority));
         if caller.is_some() && call.is_none() {
             let refused = TOO_MANY_CALLS
                 .status("not applied: too many calls from this source address are in progress at this replica");
             return Box::pin(std::future::ready(Ok(refused.into_http())));
         }
-        let reader = caller.as_ref().filter(|_| request.uri().path() == LIST_PATH).cloned();
+        // A port that translates the response has an account already, in which it counts its own chunks too.
+        let unsent = request.extensions().get::<Unsent>().cloned().or_else(|| caller.clone().map(Unsent::new));
+        if let (Some(unsent), Some(call)) = (&unsent, call) {
+            unsent.keep(call);
+        }
+        let no_room = unread.map(|unread| unread(request.uri().path()));
         let rule = rule(request.uri().path());
         let deadline =
             request.headers().get("grpc-timeout").and_then(|value| value.to_str().ok()).and_then(grpc_timeout);
@@ -89,7 +94,7 @@ where
             if let Some(add_reason) = add_reason {
                 give_reason(answer.headers_mut(), add_reason);
             }
-            Ok(answer.map(|body| Body::new(ResponseBody { body, add_reason, reader, _call: call })))
+            Ok(answer.map(|body| Body::new(ResponseBody { body, add_reason, unsent, no_room, is_priority })))
         })
     }
 }
@@ -128,21 +133,10 @@ fn give_reason(headers: &mut HeaderMap, add_reason: fn(Status) -> Status) {
 struct ResponseBody {
     body: Body,
     add_reason: Option<fn(Status) -> Status>,
-    /// The connection for which the memory of the answer is counted, if it is a page of a list.
-    reader: Option<Caller>,
-    _call: Option<CallUnderWay>,
-}
-
-/// A page whose memory is counted until its last byte is dropped.
-struct CountedPage {
-    bytes: Bytes,
-    _memory: CountedMemory,
-}
-
-impl AsRef<[u8]> for CountedPage {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
+    /// `None` in tests without a port.
+    unsent: Option<Unsent>,
+    no_room: Option<NoRoom>,
+    is_priority: bool,
 }
 
 impl http_body::Body for ResponseBody {
@@ -156,15 +150,15 @@ impl http_body::Body for ResponseBody {
         {
             give_reason(trailers, add_reason);
         }
-        if let (Poll::Ready(Some(Ok(frame))), Some(reader)) = (&mut polled, &self.reader)
-            && let Some(page) = frame.data_mut().filter(|page| page.len() > SMALL_PAGE_BYTES)
+        if let (Poll::Ready(Some(Ok(frame))), Some(unsent), Some(no_room)) = (&mut polled, &self.unsent, self.no_room)
+            && let Some(chunk) = frame.data_mut()
         {
-            let memory = CountedMemory::new(reader.clone());
-            if memory.add(page.len(), MAX_UNREAD_BYTES) {
-                *page = Bytes::from_owner(CountedPage { bytes: std::mem::take(page), _memory: memory });
+            if let Some(counted) = unsent.admit(std::mem::take(chunk), self.is_priority) {
+                *chunk = counted;
             } else {
-                let (mut trailers, message) = (HeaderMap::new(), "this source address has not read its earlier pages");
-                TOO_MANY_LISTS.status(message).add_header(&mut trailers)?;
+                // A chunk has only whole messages, so the client reads this error after the earlier ones.
+                let mut trailers = HeaderMap::new();
+                no_room().add_header(&mut trailers)?;
                 (*frame, self.body) = (Frame::trailers(trailers), Body::empty());
             }
         }

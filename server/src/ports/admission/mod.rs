@@ -7,7 +7,8 @@
 //! Standby connections are replaced before all others.
 //!
 //! [`CallsLayer`] limits requests: the length of a message, the time it may take to arrive, and the memory for
-//! unfinished messages of a connection, a source address and the port.
+//! unfinished messages of a connection, a source address and the port. [`Unsent`] limits the memory for
+//! responses that are not read.
 //!
 //! On the ports for clients, connections take turns, however many calls one of them has ([`serve`]).
 //!
@@ -29,12 +30,13 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod time_share;
+mod unsent;
 mod wakeup;
 
 use std::time::Duration;
 
 pub(crate) use body::{BodyRule, limited};
-pub(crate) use calls::{CallsLayer, grpc_timeout};
+pub(crate) use calls::{CallsLayer, NoRoom, grpc_timeout};
 pub(crate) use connection::Admitted;
 pub(crate) use connection_limits::ConnectionLimits;
 pub(crate) use http2::Http2Settings;
@@ -42,6 +44,7 @@ pub(crate) use port::{CallUnderWay, Caller, CountedMemory, Port, Totals};
 pub(crate) use scheduler::{NewCalls, serve, serve_both_versions};
 pub(crate) use source::{Source, SourceKey, may_have};
 pub(crate) use standby::StandbyPaths;
+pub(crate) use unsent::Unsent;
 
 /// The limits of the connections and requests of one port.
 #[derive(Clone, Copy, Debug)]

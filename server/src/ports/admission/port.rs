@@ -60,6 +60,8 @@ pub(crate) struct Port {
     calls: AtomicUsize,
     /// The memory that calls under way have counted.
     memory: AtomicUsize,
+    /// The bytes of responses that are not sent yet.
+    pub(super) unsent: AtomicUsize,
     /// The time until which earlier dismissals use up the rate, in nanoseconds.
     dismissals_until: AtomicU64,
     log_throttle: LogThrottle,
@@ -75,6 +77,8 @@ pub(crate) struct Totals {
     pub(crate) calls: AtomicUsize,
     /// The memory that calls under way have counted.
     memory: AtomicUsize,
+    /// The bytes of responses that are not sent yet.
+    pub(super) unsent: AtomicUsize,
     time: Arc<SourceTime>,
     /// The number of calls that have been read and not started.
     backlog: Arc<AtomicUsize>,
@@ -86,11 +90,30 @@ struct ConnectionUser {
     totals: Arc<Totals>,
     /// The greatest number of bytes of unfinished requests on all connections of the user.
     max_unfinished: usize,
+    /// False while the connection is a standby, or if the user had too many when it stopped being one.
+    is_counted: AtomicBool,
+}
+
+impl ConnectionUser {
+    /// Counts the connection, unless it is counted already. Returns false if the user has `max_connections`.
+    fn count(&self, max_connections: usize) -> bool {
+        let add = |count| (count < max_connections).then_some(count + 1);
+        let is_counted = self.is_counted.load(Ordering::Relaxed)
+            || self.totals.connections.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
+        self.is_counted.store(is_counted, Ordering::Relaxed);
+        is_counted
+    }
+
+    fn stop_counting(&self) {
+        if self.is_counted.swap(false, Ordering::Relaxed) {
+            self.totals.connections.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
 }
 
 impl Drop for ConnectionUser {
     fn drop(&mut self) {
-        self.totals.connections.fetch_sub(1, Ordering::Relaxed);
+        self.stop_counting();
     }
 }
 
@@ -110,6 +133,7 @@ pub(super) struct ConnectionState {
     dismissed: AtomicBool,
     waker: AtomicWaker,
     unfinished: AtomicUsize,
+    pub(super) unsent: AtomicUsize,
     of_source: Arc<Totals>,
     /// The user that was authenticated first on this connection.
     user: OnceLock<ConnectionUser>,
@@ -130,6 +154,7 @@ impl ConnectionState {
             dismissed: AtomicBool::new(false),
             waker: AtomicWaker::new(),
             unfinished: AtomicUsize::new(0),
+            unsent: AtomicUsize::new(0),
             of_source,
             user: OnceLock::new(),
             tls_address: Arc::clone(&conn.tls_address),
@@ -228,7 +253,7 @@ impl Caller {
         Self { share: Some(Arc::clone(totals)), ..self.clone() }
     }
 
-    fn share(&self) -> &Totals {
+    pub(super) fn share(&self) -> &Totals {
         self.share.as_ref().unwrap_or(&self.connection.of_source)
     }
 
@@ -245,16 +270,21 @@ impl Caller {
         max_connections: usize,
         max_unfinished: usize,
     ) -> bool {
-        if self.connection.user.get().is_some() {
-            return true;
+        if let Some(user) = self.connection.user.get() {
+            return user.count(max_connections);
         }
-        let user = ConnectionUser { totals: Arc::clone(totals), max_unfinished };
-        if totals.connections.fetch_add(1, Ordering::Relaxed) >= max_connections {
+        let user = ConnectionUser { totals: Arc::clone(totals), max_unfinished, is_counted: AtomicBool::new(false) };
+        if !user.count(max_connections) {
             return false;
         }
         // If another call was faster, dropping this user ends its count.
         drop(self.connection.user.set(user));
         true
+    }
+
+    /// Stops counting the connection for its user, until its next call.
+    pub(super) fn stop_counting_for_user(&self) {
+        self.connection.user.get().inspect(|user| user.stop_counting());
     }
 
     /// Returns the number of connections among which this source address divides its work in a round. A standby is not
@@ -424,6 +454,7 @@ impl Port {
             unfinished: AtomicUsize::new(0),
             calls: AtomicUsize::new(0),
             memory: AtomicUsize::new(0),
+            unsent: AtomicUsize::new(0),
             dismissals_until: AtomicU64::new(0),
             log_throttle: LogThrottle::default(),
         })
@@ -475,10 +506,10 @@ impl Port {
     /// Brings the table up to date with a connection.
     pub(super) fn update(&self, table: &mut ConnectionTable, connection: &ConnectionState) {
         let spared_until = connection.spared_until.load(Ordering::Relaxed);
-        let standing = if connection.purpose.is_standby() {
-            Standing::Standby
-        } else if self.rules.busy == Busy::WithCalls && connection.has_calls() {
+        let standing = if self.rules.busy == Busy::WithCalls && connection.has_calls() {
             Standing::Busy
+        } else if connection.purpose.is_standby() {
+            Standing::Standby
         } else if spared_until > self.now() {
             Standing::Spared(spared_until)
         } else {

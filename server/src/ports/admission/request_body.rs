@@ -1,10 +1,11 @@
 //! The body of a gRPC request, buffered here and not in h2.
 //!
-//! h2 closes a connection on which too many small DATA frames are unread, long before flow control stops the client. A
-//! stream of renewals has one such frame for each message. So frames are moved into large chunks as soon as they arrive,
-//! but their share of the window is released only when the handler reads them.
+//! h2 needs about 256 bytes for each unread DATA frame, however small it is, and flow control counts only the payload.
+//! A stream of renewals has one small frame for each message. So frames are moved into large chunks as soon as they
+//! arrive, but their share of the window is released only when the handler reads them.
 //!
-//! **Invariant**: the buffered bytes of a connection never exceed its flow-control window.
+//! **Invariant**: the buffered bytes of a connection never exceed its flow-control window, and h2 keeps the frames of a
+//! call only until that call's next turn.
 
 use std::{
     collections::VecDeque,
@@ -28,7 +29,7 @@ pub(super) struct Receiver(Arc<Mutex<Buffer>>);
 pub(super) struct RequestBody(Arc<Mutex<Buffer>>);
 
 struct Buffer {
-    /// `None`: the handler has dropped the body.
+    /// `None`: the handler has dropped the body, or the call has ended.
     stream: Option<RecvStream>,
     chunks: VecDeque<BytesMut>,
     has_ended: bool,
@@ -76,6 +77,10 @@ impl Drop for Receiver {
     /// Nothing arrives after the end of the call, so a reader in another task must not wait.
     fn drop(&mut self) {
         let mut buffer = self.0.lock();
+        // Nobody would take further frames, so h2 must discard them.
+        let unread = buffer.chunks.iter().map(BytesMut::len).sum();
+        buffer.release(unread);
+        buffer.stream = None;
         if !std::mem::replace(&mut buffer.has_ended, true) {
             buffer.error = Some(Reason::CANCEL.into());
             buffer.reader.take().into_iter().for_each(Waker::wake);

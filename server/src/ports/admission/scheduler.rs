@@ -183,7 +183,7 @@ where
     let connection_wakeup = Wakeup::new();
     let calls_wakeup = Wakeup::new();
     poll_fn(|cx| {
-        if let Some(time) = budget.time.as_ref().filter(|time| waiting.is_some() || time.is_used_up()) {
+        if let Some(time) = budget.time.as_ref().filter(|time| waiting.is_some() || time.must_wait()) {
             ready!(waiting.get_or_insert_with(|| time.regained().boxed()).poll_unpin(cx));
             waiting = None;
         }

@@ -39,13 +39,10 @@ pub(crate) struct StandbyPaths {
     pub(crate) mark: &'static str,
 }
 
-/// What a connection has been used for. Both flags change under the lock of the port's table.
+/// What a connection is used for. Only the task of the connection changes it.
 #[derive(Debug, Default)]
 pub(super) struct Purpose {
     is_standby: AtomicBool,
-    /// Set by the first request that is no marking. The connection can then never become a standby, because evicting it
-    /// could end a call.
-    is_used: AtomicBool,
 }
 
 impl Purpose {
@@ -78,31 +75,25 @@ impl Caller {
 
     /// Returns false if the port rejects the connection as a standby.
     fn become_standby(&self) -> bool {
-        let purpose = &self.connection.purpose;
-        let is_accepted = self.has_room(ACCEPT_BELOW_EIGHTHS) && {
-            let _table = self.port.table.lock();
-            let is_unused = !purpose.is_used.load(Ordering::Relaxed);
-            purpose.is_standby.store(is_unused, Ordering::Relaxed);
-            is_unused
-        };
+        // A connection with calls would escape the quota of its user.
+        let is_accepted = self.has_room(ACCEPT_BELOW_EIGHTHS) && !self.connection.has_calls();
+        if is_accepted {
+            self.connection.purpose.is_standby.store(true, Ordering::Relaxed);
+            self.stop_counting_for_user();
+        }
         // This updates the table, and restarts the idle timeout.
         self.port.mark_busy(&self.connection);
         is_accepted
     }
 
     fn become_ordinary(&self) {
-        let purpose = &self.connection.purpose;
-        if purpose.is_used.load(Ordering::Relaxed) {
-            return;
-        }
-        let mut table = self.port.table.lock();
-        purpose.is_used.store(true, Ordering::Relaxed);
-        if purpose.is_standby.swap(false, Ordering::Relaxed) {
+        if self.connection.purpose.is_standby() {
+            self.connection.purpose.is_standby.store(false, Ordering::Relaxed);
             // Its call has not begun yet, so it would look idle.
             self.port.spare(&self.connection, NEWCOMER_GRACE);
             // Its holder renews on a schedule, so even its first renewal may share a log entry with others.
             self.note_renewal(LONG_AGO_MS);
-            self.port.update(&mut table, &self.connection);
+            self.port.update(&mut self.port.table.lock(), &self.connection);
         }
     }
 }
@@ -219,15 +210,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn used_standby_is_an_ordinary_connection_for_good() {
+    async fn used_standby_is_an_ordinary_connection() {
         let (port, clock) = port(4, 4);
         let mut all = connect(&port, "a:1", 1).await;
         assert!(send(&all[0], "/mark") && send(&all[0], "/mark"));
         clock.0.store(5, Ordering::Relaxed);
-        assert!(!send(&all[0], "/get") && !send(&all[0], "/mark"));
+        assert!(!send(&all[0], "/get"));
         assert_eq!(port.standbys(), 0);
         all.extend(connect(&port, "a:1", 3).await);
         assert!(port.admit(encrypted("b:1")).await.is_none());
+    }
+
+    #[tokio::test]
+    async fn connection_without_calls_becomes_a_standby_again_and_stops_counting_for_its_user() {
+        let (port, user) = (port(8, 8).0, Arc::default());
+        let all = connect(&port, "a:1", 2).await;
+        let is_counted = |at: usize| all[at].connect_info().count_connection_for(&user, 1, 0);
+        let call = all[0].connect_info().begin_call(true);
+        assert!(is_counted(0) && !send(&all[0], "/mark") && !is_counted(1));
+        drop(call);
+        assert!(send(&all[0], "/mark") && is_counted(1));
+        assert_eq!(port.standbys(), 1);
+        assert!(send(&all[0], "/renew") && !is_counted(0));
     }
 
     #[tokio::test]

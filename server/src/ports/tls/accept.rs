@@ -149,12 +149,12 @@ impl PortTls {
     /// When many clients connect at once, those that have been answered come first, so that they finish in time. For
     /// that, only a few new ones are answered at a time. Waiting for a client takes no place from others.
     fn handshake(&self, conn: Peeked) -> BoxFuture<'static, io::Result<Accepted>> {
-        let (material, places) = (self.current(), Arc::clone(&self.0.places));
+        let (material, queue) = (self.current(), Arc::clone(&self.0.handshakes));
         let handshake = async move {
             let mut reading = Box::pin(LazyConfigAcceptor::new(Acceptor::default(), conn));
             let (error, conn) = match reading.as_mut().await {
                 Ok(mut hello) => {
-                    let place = places.acquire_owned().await.expect("it is never closed");
+                    let place = queue.enter().await;
                     // The place is kept while other tasks run. Otherwise every hello would find one free, and would be
                     // answered before the second message of any earlier client is read.
                     tokio::task::yield_now().await;
@@ -165,7 +165,7 @@ impl PortTls {
                     let mut accepting = hello.into_stream(Arc::clone(&material.server)).into_fallible();
                     // The first poll computes the answer and sends it.
                     let answered = futures::poll!(&mut accepting);
-                    drop(place);
+                    place.finish();
                     let accepted = match answered {
                         Poll::Ready(accepted) => accepted,
                         Poll::Pending => accepting.await,
@@ -193,7 +193,7 @@ impl PortTls {
         &self,
         handshake: impl Future<Output = io::Result<Accepted>> + Send + 'static,
     ) -> BoxFuture<'static, io::Result<Accepted>> {
-        match &self.0.handshakes {
+        match &self.0.pool {
             None => handshake.boxed(),
             Some(runtime) => {
                 let done = AbortOnDropHandle::new(runtime.spawn(handshake));

@@ -15,6 +15,7 @@ mod crl;
 mod dialed;
 mod explain;
 mod front_proxy;
+mod handshakes;
 mod material;
 pub(crate) mod pem;
 mod plaintext;
@@ -39,18 +40,19 @@ use std::{
 
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::{runtime::Handle, sync::Semaphore};
+use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
 
 pub use self::crl::time_and_number_of_list;
-pub(crate) use self::public_server::connect_by_host_name;
 use self::{
     accept::AcceptedStream,
     dialed::DialedStream,
+    handshakes::HandshakeQueue,
     material::{Files, Material, WallClock},
     revocation::Revocations,
     stored_lists::StoredLists,
 };
+pub(crate) use self::{handshakes::Handshakes, public_server::connect_by_host_name};
 use crate::{
     base::{clock::Clock, log_throttle::LogThrottle},
     config::{FrontProxy, TlsMode, TlsSettings},
@@ -64,8 +66,6 @@ use crate::{
 /// The longest time for which a start waits for its certificate to begin. Authorities begin a certificate at the second
 /// of signing, by a clock that may be ahead.
 const MAX_WAIT_FOR_BEGINNING: Duration = Duration::from_secs(15);
-/// The greatest number of new connections of one port whose handshakes are answered at a time.
-const MAX_HANDSHAKES: usize = 64;
 /// The number of new files that no connection has seen. So each connection is checked once after its handshake, during
 /// which new files may have come.
 const UNCHECKED: u64 = u64::MAX;
@@ -112,8 +112,8 @@ struct Shared {
     /// The number of times that new files were taken.
     replaced: AtomicU64,
     /// The runtime that does the handshakes of accepted connections. `None`: the one that reads the connection.
-    handshakes: Option<Handle>,
-    places: Arc<Semaphore>,
+    pool: Option<Handle>,
+    handshakes: Arc<HandshakeQueue>,
     refusals: LogThrottle,
     /// Whether the cluster is known to have other members, which must accept the certificate of the peer port.
     has_peers: AtomicBool,
@@ -134,7 +134,7 @@ impl PortTls {
         data_dir: Option<&Path>,
         clock: Arc<dyn Clock>,
         disk: &SharedDisk,
-        handshakes: Option<Handle>,
+        handshakes: Handshakes,
     ) -> anyhow::Result<Self> {
         let clock = Arc::new(WallClock(clock));
         let stored_lists = data_dir.map(|dir| StoredLists::new(dir, role));
@@ -161,8 +161,7 @@ impl PortTls {
             material.with_revocations(material.revocations.with_file(lists, &material.list_signers).revocations)
         });
         let current = Mutex::new(Arc::new(checking.await??));
-        let (places, refusals) = (Arc::new(Semaphore::new(MAX_HANDSHAKES)), LogThrottle::default());
-        let (lists_in_use, replaced, has_peers, warned) = Default::default();
+        let (lists_in_use, replaced, refusals, has_peers, warned) = Default::default();
         let shared = Shared {
             settings,
             front_proxy,
@@ -172,8 +171,8 @@ impl PortTls {
             lists_in_use,
             stored_lists,
             replaced,
-            handshakes,
-            places,
+            pool: handshakes.pool,
+            handshakes: HandshakeQueue::new(handshakes.delay),
             refusals,
             has_peers,
             warned,
@@ -245,7 +244,7 @@ impl PortTls {
         let tls_address = Arc::clone(&conn.tls_address);
         let mut conn = Conn::encrypted(AcceptedStream::new(conn, self.clone(), Arc::clone(&owner)), peer, owner);
         conn.tls_address = tls_address;
-        conn.meets_queue = self.0.places.available_permits() == 0;
+        conn.meets_queue = self.0.handshakes.is_full();
         conn
     }
 

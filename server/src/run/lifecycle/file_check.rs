@@ -97,7 +97,8 @@ impl FileCheck {
         let node_id = self.config.node_id;
         anyhow::ensure!(config.node_id == node_id, "its configuration now has node_id = {}", config.node_id);
         let (has_kube, data_dir) = (config.front_proxy.is_some(), Some(&*self.config.data_dir));
-        let certificates = Certificates::load(&config, has_kube, data_dir, &self.clock, &self.disk, None).await?;
+        let certificates =
+            Certificates::load(&config, has_kube, data_dir, &self.clock, &self.disk, Default::default()).await?;
         for tls in certificates.different() {
             self.leadership.current().nodes.keys().for_each(|member| tls.has_met(*member));
             tls.check_for_peers().context(tls.section())?;

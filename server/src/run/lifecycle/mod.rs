@@ -53,6 +53,7 @@ use crate::{
     ports::{
         admission::{Port, SourceKey},
         net::{Incoming, Listeners, SharedConnector},
+        tls::Handshakes,
     },
     recovery::backup::BackupMetrics,
     replica::{
@@ -220,6 +221,7 @@ impl Replica {
         let runtimes = Vec::from_iter([Handle::current()].into_iter().chain(clients.clone()).chain(handshakes.clone()));
         let locked = LockedDataDir::read(&config, &disk, fresh_replica_id).await?;
         let (has_kube, data_dir) = (sockets.kube.is_some(), Some(&*config.data_dir));
+        let handshakes = Handshakes { pool: handshakes, delay: ports.delay.clone() };
         let certificates = Certificates::load(&config, has_kube, data_dir, &clock, &disk, handshakes).await?;
         let peers = Peers::new(Arc::clone(&connector), locked.identity.clone(), config.raft)
             .secured_by(certificates.peer.clone())
@@ -269,7 +271,7 @@ impl Replica {
         let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
         let readiness = Readiness::new().confirmed_by(runtimes.len()).timed_by(consensus.pauses().clone());
         let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock))
-            .serving_at(ports.for_clients(), readiness.clone());
+            .serving_at(ports.for_clients(), readiness.clone(), ports.delay.clone());
         let stopping = CancellationToken::new();
         let replica = Self {
             config,
@@ -321,6 +323,7 @@ impl Replica {
                 server_identity.publish(router, self.consensus.leadership(), StdRng::from_rng(rng), end)
             });
         }
+        self.spawn_loop("queue delay", &self.clients, Until::Stopping, ports.delay.clone().run());
         let parts = ReplicaParts {
             config: self.config.clone(),
             identity: self.identity.clone(),

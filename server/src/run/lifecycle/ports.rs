@@ -4,7 +4,6 @@ use std::{path::Path, sync::Arc};
 
 use anyhow::Context as _;
 use futures::{FutureExt as _, StreamExt as _};
-use tokio::runtime::Handle;
 
 use super::{Replica, Until};
 use crate::{
@@ -16,12 +15,13 @@ use crate::{
     base::{
         clock::{Clock, SystemClock},
         descriptors::Descriptors,
+        queue_delay::QueueDelay,
     },
     config::{ClientSecurity, Config, TlsSettings},
     ports::{
         admission::{ConnectionLimits, Port, Rules},
         net::{Incoming, TcpConnector},
-        tls::{PortTls, TlsRole},
+        tls::{Handshakes, PortTls, TlsRole},
     },
     storage::{
         disk::{SharedDisk, SystemDisk, run_blocking},
@@ -45,9 +45,9 @@ impl Certificates {
         data_dir: Option<&Path>,
         clock: &Arc<dyn Clock>,
         disk: &SharedDisk,
-        handshakes: Option<Handle>,
+        handshakes: Handshakes,
     ) -> anyhow::Result<Self> {
-        let load = async |settings: Option<&TlsSettings>, role: TlsRole, handshakes: Option<Handle>| {
+        let load = async |settings: Option<&TlsSettings>, role: TlsRole, handshakes: Handshakes| {
             let Some(settings) = settings else { return Ok(None) };
             let front_proxy = config.front_proxy.clone().filter(|_| role == TlsRole::Kube);
             let loading =
@@ -58,8 +58,8 @@ impl Certificates {
         let client = security.client.as_ref().and_then(|client| client.tls.as_ref());
         let certificates = Self {
             client: load(client, TlsRole::Client, handshakes.clone()).await?,
-            peer: load(security.peer.as_ref(), TlsRole::Peer(config.node_id), None).await?,
-            http: load(security.http.as_ref(), TlsRole::Http, None).await?,
+            peer: load(security.peer.as_ref(), TlsRole::Peer(config.node_id), Handshakes::default()).await?,
+            http: load(security.http.as_ref(), TlsRole::Http, Handshakes::default()).await?,
             kube: load(client.filter(|_| has_kube), TlsRole::Kube, handshakes).await?,
         };
         if let Some(peer) = &certificates.peer {
@@ -94,7 +94,8 @@ impl Certificates {
 /// The error with which a replica would refuse to start, or to take these files while it runs.
 pub async fn check_files(config: &Config) -> anyhow::Result<()> {
     let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
-    for tls in Certificates::load(config, config.front_proxy.is_some(), None, &clock, &disk, None).await?.different() {
+    let has_kube = config.front_proxy.is_some();
+    for tls in Certificates::load(config, has_kube, None, &clock, &disk, Handshakes::default()).await?.different() {
         tls.check_for_peers().and_then(|()| tls.require_trusted_list()).context(tls.section())?;
         tls.warn();
     }
@@ -144,6 +145,8 @@ pub(super) struct Ports {
     pub(super) http: Arc<Port>,
     /// `None`: the replica has no port for Kubernetes clients.
     pub(super) kube: Option<Arc<Port>>,
+    /// The delay of the thread that serves the ports for clients.
+    pub(super) delay: QueueDelay,
 }
 
 impl Ports {
@@ -163,6 +166,7 @@ impl Ports {
             peer: Port::new(peer_port::rules(shares.peers)),
             http: Port::new(http::rules(shares.http)),
             kube: has_kube.then(|| for_clients(kube::rules(shares.kube, config.limits.connections_per_source))),
+            delay: QueueDelay::default(),
         };
         let (clients, per_source) = (ports.client.rules.connections, ports.client.rules.per_source);
         tracing::info!(

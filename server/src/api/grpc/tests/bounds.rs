@@ -1,6 +1,5 @@
-//! The limits on data in renewals, on pages that a client does not read, and on what is remembered of requests.
+//! The limits on data in renewals, and on what is remembered of requests.
 
-use futures::StreamExt as _;
 use tenure_lease::{Applied, LeaseTable, RaftLeaderId};
 
 use super::*;
@@ -23,45 +22,6 @@ async fn renewal_with_too_much_data_is_refused_as_a_whole() {
             }
             assert_eq!(replica.get("db").await.holder_data.len(), 4_096);
         }
-        replica.stop().await;
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn source_gets_no_large_page_while_many_are_unread() {
-    within(async {
-        let mut replica = Replica::start().await;
-        for n in 0..300 {
-            let annotations = [("text".to_owned(), "x".repeat(8_000))].into();
-            replica
-                .leases
-                .put(v1::PutRequest { name: format!("l{n}"), annotations, ..Default::default() })
-                .await
-                .unwrap();
-        }
-        let list = || v1::ListRequest { page_size: 300, ..Default::default() };
-        let endpoint = Channel::from_shared(format!("http://{}", replica.addr)).unwrap();
-        let mut careless =
-            tonic::client::Grpc::new(endpoint.initial_stream_window_size(65_535).connect().await.unwrap());
-        let mut unread = Vec::new();
-        let refusal = loop {
-            assert!(unread.len() < 40, "a source address may have 64 MiB of unread pages");
-            careless.ready().await.unwrap();
-            let path = http::uri::PathAndQuery::from_static("/tenure.v1.LeaseService/List");
-            let codec = tonic_prost::ProstCodec::<v1::ListRequest, v1::ListResponse>::default();
-            unread.push(careless.server_streaming(tonic::Request::new(list()), path, codec).await.unwrap());
-            if let Err(error) = replica.leases.list(list()).await {
-                break error;
-            }
-        };
-        assert_eq!(reason(&refusal), "TOO_MANY_LISTS");
-        assert!(unread.len() > 20, "refused after {} pages", unread.len());
-        replica.get("l0").await;
-
-        assert_eq!(unread.remove(0).into_inner().next().await.unwrap().unwrap().leases.len(), 300);
-        drop((unread, careless));
-        while replica.leases.list(list()).await.is_err() {}
         replica.stop().await;
     })
     .await;

@@ -22,8 +22,10 @@ use crate::{
 mod bad_input;
 mod bounds;
 mod health;
+mod late_messages;
 mod reads;
 mod routine;
+mod unread;
 mod validate;
 
 pub(crate) struct Replica {

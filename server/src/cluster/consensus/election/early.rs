@@ -1,5 +1,5 @@
-//! The task that replaces a dead raft leader before the election timeout. [`suspicion`](super::suspicion) decides, and
-//! this file checks the port, collects the pre-votes and starts the campaign.
+//! The task that replaces a dead or silent raft leader before openraft does. [`suspicion`](super::suspicion) decides,
+//! and this file checks the port, collects the pre-votes and starts the campaign.
 
 use std::collections::BTreeSet;
 
@@ -107,7 +107,7 @@ impl EarlyCampaigns {
 
     async fn campaign(&self, known: &ServerMetrics) {
         let raft_leader = known.current_leader;
-        tracing::info!(raft_leader, "the process of the Raft leader is gone: starting an election");
+        tracing::info!(raft_leader, "the Raft leader is gone or silent: starting an election");
         // Only the campaign of a leadership transfer overrides the voters' leases. openraft ignores this request if the
         // vote has changed. It fails only if Raft has stopped, which `Consensus::failed` reports.
         let _ = self.raft.handle_transfer_leader(TransferLeaderRequest::new(known.vote, known.id, None)).await;

@@ -1,6 +1,7 @@
 //! Connects the [election policy](policy) to the clock, the disk, the peers and openraft.
 
 mod early;
+mod lag;
 mod policy;
 mod suspicion;
 #[cfg(test)]
@@ -38,8 +39,9 @@ impl Election {
         Self { policy: Arc::default(), log, peers, pauses, closed: Arc::default() }
     }
 
-    pub(super) fn on_leader_contact(&self) {
-        self.policy.lock().on_leader_contact(timer_now());
+    pub(super) fn on_leader_contact(&self, leader: LeaderId) {
+        let now = timer_now();
+        self.policy.lock().on_leader_contact(leader, self.pauses.lag(now), now);
     }
 
     pub(super) fn on_transfer(&self) {
@@ -74,6 +76,7 @@ impl Election {
             now,
             timing: &self.peers.timing(),
             paused: self.pauses.paused(now),
+            lag: self.pauses.lag(now),
             sync: disk.last.max(disk.oldest),
             is_disk_hung: disk.is_hung(),
             since_vote: self.log.since_vote(),

@@ -1,8 +1,9 @@
 //! Decides when a follower suspects that its leader is gone, and what it does then. Nothing here reads a clock or does
 //! I/O.
 //!
-//! A follower checks the leader's port when the leader's connection closes, or after a long silence. If the check fails,
-//! it asks the other voters for a pre-vote.
+//! A follower asks the other voters for a pre-vote if the leader's connection closes and a check of its port fails, or
+//! if the leader is silent for an election timeout. The port of a silent leader proves nothing, because the kernel also
+//! accepts connections for a frozen process.
 //!
 //! **Invariant**: a campaign starts early only after a quorum has granted that pre-vote, and a voter that still hears the
 //! leader never grants it.
@@ -59,7 +60,7 @@ enum Stage {
     #[default]
     Trusting,
     Checking,
-    /// The check has failed. The voters take turns from `since`, which avoids competing candidates.
+    /// The check has failed, or the silence is long. The voters take turns from `since`, so that they do not compete.
     Gone {
         since: Instant,
         not_before: Instant,
@@ -104,17 +105,11 @@ impl Suspicion {
     }
 
     /// Records the result of [`Action::CheckPort`]. It is ignored if the leader has made contact during the check.
-    pub(super) fn on_port_checked(&mut self, is_gone: bool, contact: Instant, now: Instant, timing: &Timing) {
+    pub(super) fn on_port_checked(&mut self, is_gone: bool, now: Instant) {
         if self.stage != Stage::Checking {
             return;
         }
-        self.stage = match (is_gone, self.closed) {
-            (true, Some(_)) => Stage::Gone { since: now, not_before: now },
-            // Without a closed connection, the network may only have dropped a few packets.
-            (true, None) => Stage::Gone { since: now.max(contact + timing.silence_of_unreachable()), not_before: now },
-            (false, Some(_)) => Stage::Trusting,
-            (false, None) => Stage::Done,
-        };
+        self.stage = if is_gone { Stage::Gone { since: now, not_before: now } } else { Stage::Trusting };
         self.closed.take_if(|_| !is_gone);
     }
 
@@ -155,11 +150,11 @@ impl Suspicion {
         self.closed.is_some()
     }
 
-    /// Returns the next step. `contact` is the last one with the leader.
+    /// Returns the next step. `contact` is the last one with this leader.
     pub(super) fn next_action(
         &mut self,
         position: Position,
-        contact: Instant,
+        contact: Option<Instant>,
         may_campaign: bool,
         now: Instant,
         timing: &Timing,
@@ -167,15 +162,21 @@ impl Suspicion {
         if self.leader != Some(position.leader) {
             *self = Self { leader: Some(position.leader), ..Self::default() };
         }
+        let contact = contact.unwrap_or(now);
         let silence = now - contact;
-        match self.stage {
-            Stage::Trusting if self.closed.is_none() && silence < timing.port_check() => {
-                Action::Wait(timing.port_check() - silence)
-            }
-            Stage::Trusting if silence < timing.election() => {
+        if self.stage == Stage::Trusting {
+            if self.closed.is_some() && silence < timing.election() {
                 self.stage = Stage::Checking;
-                Action::CheckPort
+                return Action::CheckPort;
             }
+            if silence < timing.suspicious_silence() {
+                return Action::Wait(timing.suspicious_silence() - silence);
+            }
+            // A closed connection is no evidence without a check of the port.
+            self.closed = None;
+            self.stage = Stage::Gone { since: contact + timing.silence_before_pre_votes(), not_before: now };
+        }
+        match self.stage {
             Stage::Gone { since, not_before } if now < since + timing.raft_leader_silence() => {
                 let due = not_before.max(since + position.rank * timing.turn());
                 if now < due {
@@ -193,7 +194,7 @@ impl Suspicion {
     }
 }
 
-/// Returns a wait that is shorter than the silence before a check, so that a new contact needs to wake nobody.
+/// Returns a wait that is shorter than a suspicious silence, so that a new contact needs to wake nobody.
 pub(super) fn idle_time(timing: &Timing) -> Duration {
     timing.election() / 2
 }

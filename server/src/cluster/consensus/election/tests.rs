@@ -37,7 +37,8 @@ struct Replica<'a> {
 impl<'a> Replica<'a> {
     fn new(timing: &'a Timing, sync: Duration) -> Self {
         let now = timer_now();
-        let seen = Observation { now, timing, paused: ms(0), sync, is_disk_hung: false, since_vote: ms(60_000) };
+        let seen =
+            Observation { now, timing, paused: ms(0), lag: ms(0), sync, is_disk_hung: false, since_vote: ms(60_000) };
         Self { policy: ElectionPolicy::default(), seen }
     }
 
@@ -49,11 +50,21 @@ impl<'a> Replica<'a> {
 
     fn pause(&mut self, time: Duration) -> &mut Self {
         self.seen.paused += time;
+        self.lag(time)
+    }
+
+    fn lag(&mut self, time: Duration) -> &mut Self {
+        self.seen.lag += time;
         self.run(time)
     }
 
+    /// Hears the leader after so long a time that all earlier gaps are forgotten.
+    fn settle(&mut self) -> &mut Self {
+        self.contact().run(ms(100_000)).contact()
+    }
+
     fn contact(&mut self) -> &mut Self {
-        self.policy.on_leader_contact(self.seen.now);
+        self.policy.on_leader_contact(position(0).leader, self.seen.lag, self.seen.now);
         self
     }
 
@@ -118,8 +129,8 @@ fn after_any_history(property: impl Fn(&mut Replica<'_>, &mut SmallRng)) {
         let timing = timing(ms(*[0, 1, 40, 80, 500].choose(&mut rng).unwrap()));
         let mut replica = Replica::new(&timing, ms(*[0, 1, 300, 1_500].choose(&mut rng).unwrap()));
         for _ in 0..rng.random_range(0..40) {
-            match rng.random_range(0..10) {
-                0 => replica.policy.on_leader_contact(replica.seen.now),
+            match rng.random_range(0..11) {
+                0 => _ = replica.contact(),
                 1 => replica.policy.on_transfer(replica.seen.now),
                 2 => replica.policy.on_port_checked(rng.random(), &replica.seen),
                 3 => _ = replica.support(rng.random()),
@@ -128,6 +139,7 @@ fn after_any_history(property: impl Fn(&mut Replica<'_>, &mut SmallRng)) {
                 6 => _ = replica.role(RaftRole::Leader { term: 1, quorum_silence: None }),
                 7 => _ = replica.close(),
                 8 => _ = replica.policy.on_pre_votes(rng.random(), position(0), &replica.seen),
+                9 => _ = replica.lag(ms(rng.random_range(1..300))).delay(),
                 _ => _ = replica.run(ms(rng.random_range(0..400))).action(0),
             }
         }
@@ -158,10 +170,10 @@ fn only_a_contact_after_the_late_messages_ends_a_suspicion() {
     assert_eq!(replica.run(ms(15)).contact().support(true), Support::AsUsual);
     assert!(!replica.policy.on_pre_votes(true, position(0), &replica.seen), "the leader is back");
 
-    assert_eq!(replica.run(ms(250)).action(0), Action::CheckPort);
-    replica.contact();
+    assert_eq!(replica.close().action(0), Action::CheckPort);
+    replica.run(ms(25)).contact();
     replica.policy.on_port_checked(true, &replica.seen);
-    assert_eq!(replica.silence(0, false, true), (vec![], 0), "the check is older than the contact");
+    assert_eq!(replica.silence(0, false, true), (vec![ms(305)], 1), "the check is older than the contact");
 }
 
 #[test]
@@ -251,7 +263,7 @@ fn slow_elections_transfers_and_leaders_are_not_interrupted() {
 fn closed_connection_and_port_start_pre_votes_at_once_and_in_turn() {
     after_any_history(|replica, _| {
         let turn = replica.seen.timing.turn();
-        replica.run(ms(60_000)).contact().close();
+        replica.run(ms(60_000)).settle().close();
         // Between distant replicas, openraft's timer fires before the later turns.
         let is_early = |turns: u32| turns * turn < replica.seen.timing.raft_leader_silence();
         for rank in 0..4 {
@@ -259,28 +271,44 @@ fn closed_connection_and_port_start_pre_votes_at_once_and_in_turn() {
             assert_eq!(replica.clone().silence(rank, true, true), expected);
         }
         let least_rounds = if is_early(4) { 2 } else { 1 };
-        assert_eq!(replica.clone().silence(0, false, true), (vec![], 0), "the port is open");
+        let (asked, _) = replica.clone().silence(0, false, true);
+        assert!(asked.iter().all(|at| *at > replica.seen.timing.election()), "the port is open: {asked:?}");
         let (asked, campaigns) = replica.silence(0, true, false);
         assert!((least_rounds..20).contains(&asked.len()) && campaigns == 0, "without a quorum: {asked:?}");
     });
 }
 
 #[test]
-fn unreachable_leader_whose_connection_is_open_keeps_its_lease() {
-    after_any_history(|replica, _| {
+fn silent_leader_is_replaced_in_turn_when_its_lease_ends_whatever_its_port_does() {
+    after_any_history(|replica, rng| {
         let timing = replica.seen.timing;
-        replica.run(ms(60_000)).contact();
-        let (asked, _) = replica.clone().silence(0, true, true);
-        assert!(asked.iter().all(|at| *at > timing.election()), "{asked:?}");
-        assert!(replica.seen.sync > ms(1) || asked == [timing.election() + ms(5)], "{asked:?}");
-        assert_eq!(replica.clone().silence(0, false, true), (vec![], 0), "the leader is only frozen");
+        replica.run(ms(60_000)).settle();
+        for rank in 0..2 {
+            let (asked, _) = replica.clone().silence(rank, rng.random(), true);
+            assert!(asked.iter().all(|at| *at > timing.election()), "{asked:?}");
+            let due = timing.election() + ms(5) + rank * timing.turn();
+            let is_early = replica.seen.sync <= ms(1) && rank * timing.turn() < timing.raft_leader_silence();
+            assert!(!is_early || asked == [due], "{asked:?}");
+        }
+        assert_eq!(replica.clone().silence(0, false, false).1, 0, "the other voters still hear the leader");
+        replica.run(timing.election()).close().action(0);
+        assert_ne!(replica.support(true), Support::Grant, "silence never shortens the lease");
     });
+}
+
+#[test]
+fn new_leader_is_not_blamed_for_the_silence_of_its_predecessor() {
+    let timing = timing(ms(0));
+    let mut replica = Replica::new(&timing, ms(0));
+    let next = Position { leader: LeaderId { term: 2, node_id: 3 }, ..position(0) };
+    replica.contact().run(ms(310));
+    assert_eq!(replica.policy.next_action(next, &replica.seen), Action::Wait(ms(250)));
 }
 
 #[test]
 fn voter_grants_an_early_pre_vote_only_after_its_own_check_has_failed() {
     after_any_history(|replica, _| {
-        assert_eq!(replica.run(ms(60_000)).contact().support(true), Support::AsUsual);
+        assert_eq!(replica.run(ms(60_000)).settle().support(true), Support::AsUsual);
         assert_eq!(replica.close().support(true), Support::AsUsual);
         assert_eq!(replica.action(0), Action::CheckPort);
         assert_eq!(replica.support(true), Support::AsUsual);
@@ -303,6 +331,52 @@ fn leader_acts_only_while_a_quorum_responds() {
         assert_eq!(replica.role(silent_for(ms(301))), Role::SteppedDown(Stall::NoQuorum));
         assert_eq!(replica.role(RaftRole::SoleVoter), Role::Leader);
     });
+}
+
+#[test]
+fn leader_counts_only_the_time_in_which_it_ran_as_silence() {
+    after_any_history(|replica, rng| {
+        replica.role(FOLLOWER);
+        let acknowledged = replica.seen.now;
+        // It gets 50 ms of running time in each turn.
+        for turn in 1..=7 {
+            replica.run(ms(50)).lag(ms(rng.random_range(1..5_000)));
+            let raft = RaftRole::Leader { term: 2, quorum_silence: Some(replica.seen.now - acknowledged) };
+            assert_eq!(replica.role(raft), if turn < 7 { Role::Leader } else { Role::SteppedDown(Stall::NoQuorum) });
+        }
+    });
+}
+
+#[test]
+fn throttled_follower_neither_asks_nor_grants_until_it_has_run_for_an_election_timeout() {
+    let timing = timing(ms(0));
+    let mut replica = Replica::new(&timing, ms(0));
+    replica.contact();
+    for _ in 0..5 {
+        replica.run(ms(50)).lag(ms(50));
+        assert_ne!(replica.action(0), Action::AskVoters);
+        assert_eq!((replica.delay(), replica.support(true)), (Some(Delay::Overload), Support::Reject));
+    }
+    assert_eq!(replica.run(ms(50)).action(0), Action::AskVoters);
+}
+
+#[test]
+fn leader_that_has_been_slow_gets_more_time_for_a_while() {
+    let timing = timing(ms(0));
+    let first_pre_vote = |replica: &Replica<'_>| replica.clone().silence(0, false, true).0[0];
+    for (gap, expected) in [(50, 305), (100, 305), (200, 605), (700, 755), (5_000, 305)] {
+        let mut replica = Replica::new(&timing, ms(0));
+        assert_eq!(first_pre_vote(replica.contact().run(ms(gap)).contact()), ms(expected), "after {gap} ms");
+        assert_eq!(replica.clone().close().silence(0, true, true).0, [ms(0)], "a dead leader gets no time");
+        for _ in 0..320 {
+            replica.run(ms(50)).contact();
+        }
+        assert_eq!(first_pre_vote(&replica), ms(305), "16 s after {gap} ms");
+    }
+    let mut replica = Replica::new(&timing, ms(0));
+    assert_eq!(first_pre_vote(replica.contact().run(ms(50)).lag(ms(200)).contact()), ms(305), "the follower was slow");
+    replica.policy.on_leader_contact(LeaderId { term: 0, node_id: 3 }, replica.seen.lag, replica.seen.now);
+    assert_eq!(first_pre_vote(replica.run(ms(310)).contact()), ms(305), "a failover is no slowness");
 }
 
 #[test]

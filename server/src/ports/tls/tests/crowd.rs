@@ -3,6 +3,7 @@
 use tokio::{io::DuplexStream, task::JoinSet};
 
 use super::*;
+use crate::ports::tls::handshakes::MAX_HANDSHAKES;
 
 /// A server, a client that it accepts, and connections that have sent only what they were given.
 struct Crowd {
@@ -21,7 +22,8 @@ impl Crowd {
         let client = authority.member(1, TlsMode::Require).await;
         let settings = authority.settings("tenure://prod/member/2", TlsMode::Require);
         let disk = SystemDisk::shared();
-        let loading = PortTls::load(settings, None, TlsRole::Peer(2), None, SystemClock::shared(), &disk, pool);
+        let handshakes = Handshakes { pool, ..Handshakes::default() };
+        let loading = PortTls::load(settings, None, TlsRole::Peer(2), None, SystemClock::shared(), &disk, handshakes);
         let server = loading.await.expect("the files are in order");
         Self { client, server, serving: JoinSet::new() }
     }

@@ -125,7 +125,8 @@ pub(super) async fn try_load(settings: TlsSettings, role: TlsRole) -> Result<Por
 
 async fn load_in(data_dir: Option<&Path>, settings: TlsSettings, role: TlsRole) -> Result<PortTls, String> {
     let disk = SystemDisk::shared();
-    let loaded = PortTls::load(settings, None, role, data_dir, SystemClock::shared(), &disk, None).await;
+    let loaded =
+        PortTls::load(settings, None, role, data_dir, SystemClock::shared(), &disk, Handshakes::default()).await;
     loaded.map_err(|error| format!("{error:#}"))
 }
 
