@@ -25,7 +25,10 @@ from secure import SecureCluster
 
 
 class Faults:
-    """The faults of one replica. A test first chooses it, and gets the URLs with that replica at the front."""
+    """The faults of one replica. A test first chooses it, and gets the URLs with that replica at the front.
+
+    Clients shuffle their URLs, so the test must fix that order inside its SDK.
+    """
 
     def __init__(self, cluster):
         self._cluster, self._node = cluster, 1

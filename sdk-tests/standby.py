@@ -40,6 +40,7 @@ PATIENCE = 150
 LONGEST_REFRESH_DELAY = 120
 # This time ends well before the first refresh, which would close an unwanted standby anyway.
 PROMPTLY = 20
+LONGEST_PARKING = 30
 
 
 class Case:
@@ -87,7 +88,7 @@ class Case:
             raise Failure("the replica has no gauge of standbys")
         return int(gauge[1])
 
-    def await_standby(self, driver: Driver) -> tuple[int, int]:
+    def await_standby(self, driver: Driver, seconds: float = PATIENCE) -> tuple[int, int]:
         """Returns the replica in use, and that of the standby."""
 
         def replicas() -> tuple[int, int] | None:
@@ -98,12 +99,18 @@ class Case:
             in_use, standby = sorted(nodes, key=lambda node: gauges.get(node, 0))
             return in_use, standby
 
-        return until(replicas, "the holder has a standby beside its connection", PATIENCE, pause=0.5)
+        return until(replicas, "the holder has a standby beside its connection", seconds, pause=0.5)
 
     def connections(self, driver: Driver) -> set[tuple[int, int]]:
         """Returns the replica and the local port of each open connection of a driver."""
         nodes = {self.cluster.port(node, "kube"): node for node in NODES}
         return {(nodes[port], local) for local, port in sockets(driver)}
+
+    def await_renewal(self, node: int, local: int) -> None:
+        """Waits until a suspended replica has a request on the connection with this local port."""
+        # The first column has the bytes that the replica has not read.
+        unread = ["ss", "-Hnt", "state", "established", "src", self.cluster.address(node, "kube"), "dport", f":{local}"]
+        until(lambda: re.match(rb" *[1-9]", subprocess.check_output(unread)), "a renewal was sent on the standby")
 
 
 def sockets(driver: Driver) -> list[tuple[int, int]]:
@@ -116,11 +123,14 @@ def sockets(driver: Driver) -> list[tuple[int, int]]:
 def fails_over(case: Case, fault: Callable[[int], None]) -> None:
     case.hold(driver := case.connect(case.followers()))
     in_use, standby = case.await_standby(driver)
-    expected = {it for it in case.connections(driver) if it[0] == standby}
+    before = case.connections(driver)
+    # The connection to a frozen replica is parked, because its response may still come.
+    [parked] = [it for it in before if it[0] == in_use]
     fault(in_use)
     case.expect_kept(driver)
-    expect_equal(case.connections(driver), expected, "the connections after the failover")
+    expect_equal(case.connections(driver) - {parked}, before - {parked}, "the connections after the failover")
     expect_equal(case.standbys(standby), 0, "the gauge after the standby was used")
+    until(lambda: parked not in case.connections(driver), "the old connection is closed", LONGEST_PARKING, pause=0.5)
 
 
 def killed(case: Case) -> None:
@@ -149,11 +159,24 @@ def broken(case: Case) -> None:
     [local] = [local for node, local in case.connections(driver) if node == standby]
     case.cluster.suspend(standby)
     case.cluster.kill(in_use)
-    # The first column has the bytes that the replica has not read.
-    unread = ["ss", "-Hnt", "state", "established", "src", case.cluster.address(standby, "kube"), "dport", f":{local}"]
-    until(lambda: re.match(rb" *[1-9]", subprocess.check_output(unread)), "a renewal was sent on the standby")
+    case.await_renewal(standby, local)
     case.cluster.kill(standby)
     case.cluster.start(standby)
+    case.expect_kept(driver)
+
+
+def stalled(case: Case) -> None:
+    case.hold(driver := case.connect(case.cluster.urls), duration=2 * DURATION)
+    _, standby = case.await_standby(driver)
+    before = case.connections(driver)
+    for number in 1, 2:
+        case.cluster.suspend()
+        case.await_renewal(standby, dict(before)[standby])
+        case.cluster.resume()
+        until(lambda: not any(map(case.standbys, NODES)), "the hedge has used the standby", PROMPTLY, pause=0.05)
+        # A standby on a new connection would take at least 30 s.
+        _, standby = case.await_standby(driver, PROMPTLY)
+        expect_equal(case.connections(driver), before, f"the connections after stall {number}")
     case.expect_kept(driver)
 
 
@@ -207,7 +230,9 @@ def client_closed(case: Case) -> None:
 
 
 # The longest come first.
-CASES = {case.__name__: case for case in (refreshed, closed, broken, killed, frozen, absent, exits, client_closed)}
+CASES = {
+    case.__name__: case for case in (refreshed, closed, stalled, broken, frozen, killed, absent, exits, client_closed)
+}
 
 
 def play(name: str, sdk: str, program: Path) -> bool:

@@ -276,7 +276,6 @@ impl Failure {
         let had = |cause| self.cause == Some(cause) || self.earlier_causes.contains_key(&cause);
         let is_tls = TLS_CAUSES.into_iter().any(had);
         let never_connected = self.earlier.iter().all(|(_, message)| message.starts_with("cannot connect"));
-        let is_silence = self.code == Code::DeadlineExceeded || self.message == TimeoutExpired(()).to_string();
         Some(match self.reason.as_deref() {
             Some("NO_RAFT_LEADER") => NO_MAJORITY,
             None | Some("OUTCOME_UNKNOWN") if had(Cause::NoRaftLeader) => NO_MAJORITY,
@@ -292,7 +291,7 @@ impl Failure {
                 return None;
             }
             None if self.unsent && never_connected => "cannot connect to the cluster",
-            None if is_silence => "the request timed out",
+            None if self.code == Code::DeadlineExceeded || self.is_silence() => "the request timed out",
             None if self.local || self.code == Code::Unavailable => "the connection to the cluster failed",
             None => return None,
         })
@@ -301,6 +300,11 @@ impl Failure {
     /// Returns the reason of the last error that a replica returned, even if later attempts got no response.
     pub(crate) fn last_reason(&self) -> Option<&str> {
         self.reason.as_deref().or(self.earlier_reason.as_deref())
+    }
+
+    /// Tells whether the attempt has timed out without any response.
+    pub(crate) fn is_silence(&self) -> bool {
+        self.reason.is_none() && (self.code == Code::DeadlineExceeded || self.message == TimeoutExpired(()).to_string())
     }
 
     /// Tells whether something else than the port for clients has answered. That port gives a reason for a call that it

@@ -11,6 +11,7 @@ pub(crate) mod info;
 pub(crate) mod outage;
 pub(crate) mod per_runtime;
 pub(crate) mod random;
+pub(crate) mod renewal_policy;
 pub(crate) mod secrets;
 pub(crate) mod setters;
 pub(crate) mod sleeper;

@@ -61,13 +61,9 @@ impl Random {
         delay.mul_f64(self.with(|rng| rng.random_range(0.5..=1.0)))
     }
 
-    /// Returns `duration`, longer or shorter by at most `share` of it.
-    pub(crate) fn spread(&self, duration: Duration, share: f64) -> Duration {
-        if share <= 0.0 {
-            duration
-        } else {
-            duration.mul_f64((1.0 + self.with(|rng| rng.random_range(-share..=share))).max(0.0))
-        }
+    /// Returns a number from 0 to 1.
+    pub(crate) fn fraction(&self) -> f64 {
+        self.with(RngExt::random)
     }
 
     /// Makes the next numbered request id of this client. A namespace may end any number of holds that have such ids.

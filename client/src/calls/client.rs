@@ -1,6 +1,11 @@
 //! The client and its settings.
 
-use std::{ffi::OsString, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    ffi::OsString,
+    path::PathBuf,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
@@ -24,6 +29,8 @@ use crate::{
     transport::{
         endpoints::Endpoints,
         link::{Dial, Limits, NEXT_ADDRESS_DELAY},
+        parking::PARKING_TIME,
+        patience::Silences,
         search_timer::SearchTimer,
         shared::{CompanionTask, Transport},
         silence::{Silence, SilenceListener},
@@ -333,7 +340,7 @@ impl ClientBuilder {
             lookup: self.connect_timeout,
             connect: self.connect_timeout,
             next_address: NEXT_ADDRESS_DELAY,
-            handshake: self.attempt_timeout,
+            handshake: PARKING_TIME,
         };
         let keeps_standby = self.standby_connection && self.dial.tls.is_some();
         let endpoints = Endpoints::new(&self.endpoints, self.dial, limits, &random)
@@ -343,13 +350,15 @@ impl ClientBuilder {
             endpoints,
             search_timer: SearchTimer::new(Arc::clone(&clock), &random),
             token: self.token.map(|source| Arc::new(Token::new(source, self.clock.unwrap_or_else(system_clock)))),
+            started: clock.readings(),
             clock,
             random,
             request_timeout: self.request_timeout,
             attempt_timeout: self.attempt_timeout,
             stream_broke_at: None.into(),
-            is_slow: false.into(),
-            was_renewal_slow: false.into(),
+            silences: Silences::default(),
+            load: Mutex::default(),
+            was_served: false.into(),
             release_hedges: Semaphore::new(MAX_RELEASES),
             silence: self.silence,
             warnings: Warnings::default(),

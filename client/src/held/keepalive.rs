@@ -26,6 +26,7 @@ use crate::{
         error::{Error, Failure},
         info::EndReason,
         per_runtime::PerRuntime,
+        renewal_policy::renewal_delay,
         sleeper::Sleeper,
     },
     held::{
@@ -238,8 +239,7 @@ impl Task {
             Command::Keep(hold, number, first) => {
                 let due = Some(match first {
                     FirstRenewal::IntervalAfter(sent) => {
-                        sent.elapsed_max(self.base)
-                            + self.transport.random.spread(hold.terms.renew_every, hold.terms.jitter)
+                        sent.elapsed_max(self.base) + delay(&self.transport, &hold, Duration::MAX)
                     }
                     FirstRenewal::At(time) => time.elapsed_max(self.base),
                 });
@@ -272,9 +272,7 @@ impl Task {
             return;
         }
         let (mut due, mut still_held) = (Vec::new(), Vec::new());
-        // The time for which the answer is of use to all holds in the message.
-        let mut limit = Duration::MAX;
-        let mut interval = Duration::MAX;
+        let mut urgency = Urgency { left: Duration::MAX, limit: Duration::ZERO, interval: Duration::MAX };
         while let Some(Reverse((at, token))) =
             self.timers.peek().copied().filter(|Reverse((at, _))| *at <= now + BATCH_WINDOW)
         {
@@ -291,14 +289,15 @@ impl Task {
             if kept.due.is_some_and(|due| due <= now + early) {
                 kept.due = None;
                 kept.hold.renewing_on(stream, self.base.plus(now));
-                limit = limit.min(left);
-                interval = interval.min(kept.hold.terms.renew_every);
+                urgency.left = urgency.left.min(left);
+                urgency.limit = urgency.limit.max(left);
+                urgency.interval = urgency.interval.min(kept.hold.terms.renew_every);
                 due.push(token);
             }
         }
         still_held.into_iter().for_each(|token| self.set_timer(token));
         for tokens in due.chunks(MAX_BATCH) {
-            self.renew(stream.clone(), tokens.to_vec(), Urgency::of_holds(limit, interval));
+            self.renew(stream.clone(), tokens.to_vec(), urgency);
         }
     }
 
@@ -320,11 +319,7 @@ impl Task {
                     let duration = convert::duration(*duration).unwrap_or_default();
                     kept.hold.renewed(sent, duration);
                     kept.hold.note_yield(sent, convert::duration(*yield_in));
-                    // The field renew_within is a third of the shortest duration in the message; this lease may have
-                    // more time.
-                    let interval = kept.hold.terms.renew_every.min(duration / 3);
-                    let interval = self.transport.random.spread(interval, kept.hold.terms.jitter);
-                    kept.due = Some(sent.elapsed_max(self.base) + interval);
+                    kept.due = Some(sent.elapsed_max(self.base) + delay(&self.transport, &kept.hold, duration));
                 }
                 Ok(Some((Answer::Lost(Lost { reason, .. }), _))) => {
                     kept.hold
@@ -367,6 +362,11 @@ impl Task {
             kept.due = Some(now + self.transport.random.jitter(pause));
         }
     }
+}
+
+/// Returns the time to the next renewal. The field `renew_within` goes by the shortest lease of a message instead.
+fn delay(transport: &Transport, hold: &Hold, granted: Duration) -> Duration {
+    renewal_delay(hold.terms.renew_every, granted, hold.terms.jitter, transport.random.fraction())
 }
 
 fn missing_result() -> Error {

@@ -81,7 +81,7 @@ impl RawClient {
         let call = Call::new("acquire", &request.namespace, &request.name, Effect::Idempotent);
         let mut retry = Retry::new(transport, call, transport.request_timeout);
         if request.heartbeats {
-            retry.begin_wait();
+            retry.begin_stream();
         }
         let begun = transport.clock.readings();
         AcquireStream {
@@ -214,7 +214,7 @@ impl AcquireStream {
                 self.registration.end();
                 self.register();
                 self.repeated = false;
-                self.retry.begin_wait();
+                self.retry.begin_stream();
                 self.stream = None;
                 continue;
             }

@@ -1,15 +1,15 @@
-//! The task behind a stream of renewals. It hedges: while a replica is silent, the unanswered messages also go to a
-//! second one, and then to a third. The first answer wins. See docs/contributing/sdk-rules.md.
+//! The task behind a stream of renewals. It carries out the decisions of the renewal policy: while a replica is silent,
+//! the unanswered messages also go to others. The first answer wins.
 //!
 //! **Invariant**: every open attempt carries all unanswered messages, in order, and an answer counts from the sending
 //! of its own attempt. No attempt is given up for its silence while one of its answers is of use.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     future::poll_fn,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -25,11 +25,13 @@ use crate::{
         clock::Readings,
         code::Code,
         error::{Error, Failure},
+        renewal_policy::{Failed, Load, MAX_BACKOFF, Race, Schedule, Step},
     },
     transport::{
         channel::{AttemptChannel, SentFlag},
         link::Link,
-        retry::{Call, Effect, MAX_BACKOFF, MIN_BACKOFF, Retry},
+        parking::Parked,
+        retry::{Call, Effect, Retry},
         shared::{Transport, lease_service},
         standby::announcement,
     },
@@ -39,96 +41,18 @@ use crate::{
 pub(super) const MAX_IN_FLIGHT: usize = 256;
 /// The number of messages by which an attempt may lag, those included whose answers are of no use any more.
 const MAX_LAG: usize = 2 * MAX_IN_FLIGHT;
-/// The shortest silence after which a message is hedged.
-const MIN_HEDGE_DELAY: Duration = Duration::from_millis(20);
-/// The number of hedged attempts behind one address. If a third of all connections lead to a dead replica, one of
-/// 177,000 renewals meets no other.
-const HEDGES_BEHIND_ONE_ADDRESS: u32 = 10;
-/// The number of hedges of a claim behind one address.
-const CLAIM_HEDGES: u32 = 6;
-const USUAL_ATTEMPTS: usize = 3;
-const MIN_HEDGE_STEP: Duration = Duration::from_millis(100);
-/// The slowest response after which a silence is taken for a dead replica, and not for a busy cluster.
-const QUICK_RESPONSE: Duration = Duration::from_secs(1);
 /// The name of the call in messages.
 pub(super) const CALL: &str = "renew";
 
 /// The times that decide when a message is hedged and given up.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Urgency {
-    /// The time for which the answer is of use.
-    limit: Duration,
-    /// The longest silence before the second attempt.
-    patience: Duration,
-    /// The usual time between such messages.
-    interval: Duration,
-    is_claim: bool,
-}
-
-impl Urgency {
-    /// For holds that have the time `left`, and are renewed every `interval`.
-    pub(crate) const fn of_holds(left: Duration, interval: Duration) -> Self {
-        Self { limit: left, patience: Duration::MAX, interval, is_claim: false }
-    }
-
-    /// For a single message, whose answer is of use for `limit`.
-    pub(crate) const fn hedged_after(patience: Duration, limit: Duration) -> Self {
-        Self { limit, patience, interval: Duration::ZERO, is_claim: false }
-    }
-
-    /// For a claim, which gets more hedges behind one address than other single messages.
-    pub(crate) const fn of_claim(patience: Duration, limit: Duration) -> Self {
-        Self { is_claim: true, ..Self::hedged_after(patience, limit) }
-    }
-
-    /// Returns the silences after which the second and the third attempt begin. The third waits for one and a half
-    /// intervals, so that slow answers at most double what a client sends.
-    fn hedge_delays(self, left: Duration) -> [Duration; 2] {
-        let second = (left / 2).min(self.patience).max(MIN_HEDGE_DELAY);
-        let base = second.max(self.interval);
-        [second, base.saturating_add(base / 2)]
-    }
-
-    /// Returns when a message is hedged. A client `must_search` if it cannot choose the replica of an attempt.
-    fn hedges(self, left: Duration, must_search: bool) -> Hedges {
-        let [first, second] = self.hedge_delays(left);
-        if must_search && !self.interval.is_zero() {
-            let step = (left.saturating_sub(first) / HEDGES_BEHIND_ONE_ADDRESS).max(MIN_HEDGE_STEP);
-            Hedges { first, step, count: HEDGES_BEHIND_ONE_ADDRESS }
-        } else {
-            let count = if must_search && self.is_claim { CLAIM_HEDGES } else { 2 };
-            Hedges { first, step: second - first, count }
-        }
-    }
-}
-
-/// The evenly spaced silences after which further attempts begin.
-#[derive(Clone, Copy)]
-struct Hedges {
-    first: Duration,
-    step: Duration,
-    count: u32,
-}
-
-impl Hedges {
-    /// Returns the silence after which an attempt begins beside `open` others.
-    fn delay(self, open: usize) -> Option<Duration> {
-        let Some(earlier) = u32::try_from(open).ok()?.checked_sub(1) else { return Some(Duration::ZERO) };
-        (earlier < self.count).then(|| self.first.saturating_add(self.step.saturating_mul(earlier)))
-    }
-}
-
-/// Returns the longest back-off for a message that had the time `left` when it was first sent. A short lease thus gets
-/// as many attempts as a long one.
-fn longest_backoff(left: Duration) -> Duration {
-    (left / 10).max(MIN_BACKOFF)
-}
-
-/// Tells whether the only reachable endpoint gets an attempt beside `open` others. `silence` is that of the newest.
-fn is_fallback_due(open: usize, silence: Duration, left: Duration, was_quick: bool) -> bool {
-    let limit = if was_quick { HEDGES_BEHIND_ONE_ADDRESS } else { 1 };
-    u32::try_from(open).is_ok_and(|open| open <= limit)
-        && silence >= (left / HEDGES_BEHIND_ONE_ADDRESS).max(MIN_HEDGE_STEP)
+    /// The time within which it should succeed.
+    pub(crate) left: Duration,
+    /// The time for which its answer is of use.
+    pub(crate) limit: Duration,
+    /// The usual time between such messages, or zero for a single one.
+    pub(crate) interval: Duration,
 }
 
 #[derive(Debug)]
@@ -164,8 +88,6 @@ struct Attempt {
     outstanding: VecDeque<(u64, Readings)>,
     /// Set if it began beside another attempt.
     is_hedge: bool,
-    /// Set if it began outside the schedule of hedges, because no other endpoint was reachable.
-    is_fallback: bool,
     /// The standby announcement in the headers of its response.
     announced: Option<SocketAddr>,
 }
@@ -205,13 +127,12 @@ struct Unanswered {
     message: Message,
     /// The time at which its answer is of no use any more.
     expires: Duration,
-    taken: Duration,
-    hedges: Hedges,
+    schedule: Schedule,
     /// Set once an attempt has ended that a server may have seen.
     was_tried: bool,
 }
 
-/// The state of the task. Times count from `base`.
+/// The state of the task. Times are those of [`Transport::now`].
 pub(super) struct Pipeline {
     transport: Arc<Transport>,
     messages: mpsc::Receiver<Message>,
@@ -221,15 +142,10 @@ pub(super) struct Pipeline {
     next_number: u64,
     /// The open attempts, the oldest first. Without a message there is at most one.
     attempts: Vec<Attempt>,
+    /// The same attempts, as the policy sees them.
+    race: Race<String>,
     retry: Retry,
     trouble: Trouble,
-    base: Readings,
-    /// The end of the back-off after a failure.
-    resume_at: Duration,
-    /// Set unless the last response was slow or has never come.
-    was_quick: bool,
-    /// The endpoints whose last attempt could not connect, since the last response.
-    unreachable: BTreeSet<String>,
 }
 
 impl Pipeline {
@@ -241,43 +157,46 @@ impl Pipeline {
             unanswered: BTreeMap::new(),
             next_number: 0,
             attempts: Vec::new(),
+            race: Race::new(),
             retry: Retry::new(transport, Call::new(CALL, "", "", Effect::Idempotent), Duration::MAX),
             trouble,
-            base: transport.clock.readings(),
-            resume_at: Duration::ZERO,
-            was_quick: true,
-            unreachable: BTreeSet::new(),
         }
     }
 
     pub(super) async fn run(mut self) {
         loop {
-            let now = self.now();
+            let now = self.transport.now();
             self.expire(now);
             if self.unanswered.is_empty() {
                 if self.closing {
                     return;
                 }
-                self.attempts.retain(|attempt| !self.transport.endpoints.is_left_behind(&attempt.link));
+                let endpoints = &self.transport.endpoints;
+                while let Some(at) = self.attempts.iter().position(|it| endpoints.is_left_behind(&it.link)) {
+                    self.attempts.remove(at);
+                    self.race.close(at);
+                }
             }
-            let next_attempt = self.next_attempt();
-            if next_attempt.is_some_and(|due| due <= now) {
-                self.begin_attempt(now, None);
-                continue;
-            }
-            let wake_at = self.unanswered.values().map(|unanswered| unanswered.expires).chain(next_attempt).min();
+            let first_expiry = self.unanswered.values().map(|unanswered| unanswered.expires).min();
+            let step = self.most_urgent().zip(first_expiry).map(|(schedule, end)| {
+                self.race.step(now, &schedule, end, || self.transport.endpoints.by_preference())
+            });
+            let wake_at = match step {
+                Some(Step::Send(address)) => {
+                    self.begin_attempt(now, &address);
+                    continue;
+                }
+                Some(Step::Wait(until)) => Some(until),
+                // `expire` has removed the messages that are given up.
+                Some(Step::GiveUp) | None => None,
+            };
             let attempts = &mut self.attempts;
             tokio::select! {
                 // An answer that has arrived while this process was paused must not be taken for silence.
                 biased;
                 (at, answer) = poll_fn(|context| poll_first(attempts, context)) => match answer {
                     Ok(response) => self.deliver(at, response),
-                    Err(status) => {
-                        self.fail(at, |retry| retry.failure(&status));
-                        if let Some(link) = self.fallback() {
-                            self.begin_attempt(self.now(), Some(link));
-                        }
-                    }
+                    Err(status) => self.fail(at, |retry| retry.failure(&status)),
                 },
                 message = self.messages.recv(), if !self.closing && self.unanswered.len() < MAX_IN_FLIGHT => {
                     match message {
@@ -291,89 +210,47 @@ impl Pipeline {
         }
     }
 
-    fn now(&self) -> Duration {
-        self.transport.clock.readings().elapsed_max(self.base)
+    /// Returns the schedule of the message that is hedged first. Every attempt carries all messages.
+    fn most_urgent(&self) -> Option<Schedule> {
+        self.unanswered.values().map(|unanswered| unanswered.schedule).min_by_key(|schedule| schedule.attempt_due(1))
     }
 
     fn take(&mut self, message: Message) {
-        let now = self.transport.clock.readings();
-        let left = message.urgency.limit.saturating_sub(now.elapsed_max(message.begun));
-        if left.is_zero() {
+        let readings = self.transport.clock.readings();
+        let Urgency { left, limit, interval } = message.urgency;
+        let [left, limit] = [left, limit].map(|time| time.saturating_sub(readings.elapsed_max(message.begun)));
+        if limit.is_zero() {
             let failure = too_late(self.transport.endpoints.current_address());
             let _ = message.reply.send(Err(Error::NotApplied(Box::new(failure))));
             return;
         }
         self.next_number += 1;
         for attempt in &mut self.attempts {
-            attempt.send(self.next_number, &message.request, now);
+            attempt.send(self.next_number, &message.request, readings);
         }
-        let taken = now.elapsed_max(self.base);
-        let hedges = message.urgency.hedges(left, self.was_quick && self.transport.endpoints.len() == 1);
-        self.unanswered.insert(
-            self.next_number,
-            Unanswered { message, expires: taken.saturating_add(left), taken, hedges, was_tried: false },
-        );
+        let now = readings.elapsed_max(self.transport.started);
+        let schedule = Schedule::new(now, left, interval, *self.transport.load());
+        let unanswered = Unanswered { message, expires: now.saturating_add(limit), schedule, was_tried: false };
+        self.unanswered.insert(self.next_number, unanswered);
     }
 
-    /// Returns the time at which one more attempt is to begin.
-    fn next_attempt(&self) -> Option<Duration> {
-        let open = self.attempts.iter().filter(|attempt| !attempt.is_fallback).count();
-        // Further hedges look for a replica that is not silent, and would only multiply attempts that fail at once.
-        if open >= USUAL_ATTEMPTS && self.trouble.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
-            let newest = self.attempts.last()?.outstanding.front()?.1.elapsed_max(self.base);
-            return Some(
-                self.attempt_due(open)?.max(self.resume_at).max(newest + self.longest_backoff().min(MAX_BACKOFF)),
-            );
-        }
-        Some(self.attempt_due(open)?.max(self.resume_at))
-    }
-
-    fn longest_backoff(&self) -> Duration {
-        self.unanswered.values().map(|it| longest_backoff(it.expires - it.taken)).min().unwrap_or(MAX_BACKOFF)
-    }
-
-    /// Returns the time from which some message needs more than `open` attempts.
-    fn attempt_due(&self, open: usize) -> Option<Duration> {
-        self.unanswered.values().filter_map(|it| Some(it.taken.saturating_add(it.hedges.delay(open)?))).min()
-    }
-
-    /// Returns a new connection to the only reachable endpoint, if its attempts have been silent for long enough.
-    fn fallback(&self) -> Option<Link> {
-        if self.unreachable.is_empty() || self.unreachable.len() + 1 < self.transport.endpoints.len() {
-            return None;
-        }
-        let silent = Vec::from_iter(self.attempts.iter().filter(|it| !self.unreachable.contains(it.link.address())));
-        let newest = silent.last()?;
-        let silence = self.transport.clock.readings().elapsed_max(newest.outstanding.front()?.1);
-        let left = self.unanswered.values().map(|unanswered| unanswered.expires).min()?.saturating_sub(self.now());
-        is_fallback_due(silent.len(), silence, left, self.was_quick).then(|| Link::new(newest.link.address()))
-    }
-
-    fn begin_attempt(&mut self, now: Duration, fallback: Option<Link>) {
+    fn begin_attempt(&mut self, now: Duration, address: &str) {
         let endpoints = &self.transport.endpoints;
         self.retry.start_background_tasks();
         let busy: Vec<Link> = self.attempts.iter().map(|attempt| attempt.link.clone()).collect();
         busy.iter().for_each(Link::avoid_its_address);
-        let is_fallback = fallback.is_some();
-        let link = fallback.unwrap_or_else(|| endpoints.beside(&busy));
+        let link = endpoints.beside(address, &busy);
+        let left = self.unanswered.values().map(|unanswered| unanswered.message.urgency.left).min().unwrap_or_default();
         let last_expiry = self.unanswered.values().map(|unanswered| unanswered.expires).max().unwrap_or_default();
-        let channel = endpoints.patient_channel(&link, last_expiry.saturating_sub(now));
+        let channel = endpoints.patient_channel(&link, left, last_expiry.saturating_sub(now));
         let sent_flag = SentFlag::default();
         let mut service = lease_service(AttemptChannel::new(channel, self.transport.token.clone(), sent_flag.clone()));
         let (requests, outbound) = mpsc::unbounded_channel();
         let answers =
             Answers::Opening(Box::pin(async move { service.renew(UnboundedReceiverStream::new(outbound)).await }));
         let is_hedge = !busy.is_empty();
-        let mut attempt = Attempt {
-            link,
-            sent_flag,
-            requests,
-            answers,
-            outstanding: VecDeque::new(),
-            is_hedge,
-            is_fallback,
-            announced: None,
-        };
+        let mut attempt =
+            Attempt { link, sent_flag, requests, answers, outstanding: VecDeque::new(), is_hedge, announced: None };
         let sent = self.transport.clock.readings();
         for (number, unanswered) in &self.unanswered {
             attempt.send(*number, &unanswered.message.request, sent);
@@ -385,31 +262,32 @@ impl Pipeline {
     fn deliver(&mut self, at: usize, response: RenewResponse) {
         let Some((number, mut sent)) = self.attempts[at].outstanding.pop_front() else {
             self.attempts.remove(at);
+            self.race.close(at);
             return;
         };
-        let Some(Unanswered { message, .. }) = self.unanswered.remove(&number) else { return };
+        let Some(Unanswered { message, schedule, .. }) = self.unanswered.remove(&number) else { return };
         if bug!("bug_counts_from_newest_attempt") {
             // A late answer to the first attempt counts from the sending of the hedged one, which may never arrive.
             let all = self.attempts.iter().flat_map(|attempt| &attempt.outstanding);
             sent = all.rev().find(|(its, _)| *its == number).map_or(sent, |(_, sent)| *sent);
         }
+        let (now, sent_at) = (self.transport.now(), sent.elapsed_max(self.transport.started));
+        *self.transport.load() = Load::of_response(now, sent_at, &schedule, response.overloaded);
         let _ = message.reply.send(Ok(Answered { response, sent }));
-        self.was_quick = self.transport.clock.readings().elapsed_max(sent) <= QUICK_RESPONSE;
-        self.transport.was_renewal_slow.store(!self.was_quick, Ordering::Relaxed);
-        self.unreachable.clear();
-        self.resume_at = Duration::ZERO;
         self.retry.succeeded();
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = None;
         // While the next messages are overdue as well, the hedged attempt may still win one of them.
         let is_raced = self.attempts.len() > 1;
-        if is_raced && !self.attempts[at].is_hedge && self.attempt_due(1).is_some_and(|due| due <= self.now()) {
+        if is_raced && !self.attempts[at].is_hedge && self.most_urgent().is_some_and(|it| it.attempt_due(1) <= now) {
             return;
         }
+        self.race.won(at);
         self.attempts.swap(0, at);
-        self.attempts.truncate(1);
+        for loser in self.attempts.drain(1..).filter(|loser| loser.sent_flag.may_have_been_seen()) {
+            self.transport.endpoints.park(&loser.link, Parked::Overtaken);
+        }
         self.unanswered.values_mut().for_each(|unanswered| unanswered.was_tried |= is_raced);
         let winner = &mut self.attempts[0];
-        winner.is_fallback = false;
         if std::mem::take(&mut winner.is_hedge) {
             self.transport.endpoints.move_to(&winner.link);
             self.transport.search_timer.postpone(&self.transport.random);
@@ -423,6 +301,7 @@ impl Pipeline {
         let Attempt { link, sent_flag, outstanding, .. } = self.attempts.remove(at);
         // The end of an idle stream is no failure of a renewal: the next one opens another stream.
         let Some((oldest, _)) = outstanding.front() else {
+            self.race.close(at);
             let end = describe(&self.retry);
             // A replica that restarts accepts connections before it can serve them. After a broken connection, a standby
             // is cheaper than a new one, which would also hang if the address has vanished.
@@ -433,37 +312,34 @@ impl Pipeline {
         };
         self.retry.turn_to(link.clone(), sent_flag);
         let failure = describe(&self.retry);
-        if failure.unsent {
-            self.unreachable.insert(link.address().to_owned());
-        } else {
-            self.unreachable.remove(link.address());
-        }
+        let mut how = Failed { has_connected: !failure.unsent, retry_after: failure.retry_after.unwrap_or_default() };
         self.unanswered.values_mut().for_each(|unanswered| unanswered.was_tried |= !failure.unsent);
         let mut trouble = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
         let earlier_reason = trouble.as_ref().and_then(Failure::last_reason).map(str::to_owned);
         *trouble = Some(Failure { earlier_reason, ..failure.clone() });
         drop(trouble);
-        let backoff = match self.retry.judge(failure) {
-            Ok((backoff, failure)) => {
-                self.retry.remember(failure);
-                backoff
-            }
+        match self.retry.judge(failure) {
+            Ok((_, failure)) => self.retry.remember(failure),
             Err(error @ (Error::Refused(_) | Error::Misuse(_))) if self.attempts.is_empty() => {
                 // Answers come in order, so the failure is about the oldest message.
                 if let Some(Unanswered { message, .. }) = self.unanswered.remove(oldest) {
                     let _ = message.reply.send(Err(error));
                 }
-                Duration::ZERO
+                self.race = Race::new();
+                return;
             }
             // A call would end here, but a hold is worth more attempts for as long as it lasts.
             Err(_) => {
                 self.transport.failed(&link, true);
-                self.transport.random.jitter(MAX_BACKOFF)
+                how.retry_after = MAX_BACKOFF;
             }
-        };
-        let longest = self.longest_backoff();
-        let backoff = if backoff > longest { self.transport.random.jitter(longest) } else { backoff };
-        self.resume_at = self.now().saturating_add(backoff);
+        }
+        match self.most_urgent() {
+            Some(schedule) => {
+                self.race.failed(self.transport.now(), &schedule, at, how, self.transport.random.fraction())
+            }
+            None => drop(self.race.close(at)),
+        }
     }
 
     /// Fails the messages whose answers would be of no use any more, and closes the attempts that have no other.
@@ -478,13 +354,15 @@ impl Pipeline {
         }
         let is_late = |(number, unanswered): (&u64, &Unanswered)| (unanswered.expires <= now).then_some(*number);
         let late: Vec<u64> = self.unanswered.iter().filter_map(is_late).collect();
-        self.was_quick &= late.is_empty();
         for Unanswered { message, was_tried, .. } in late.iter().filter_map(|number| self.unanswered.remove(number)) {
             let known = self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone();
             let failure = Box::new(known.unwrap_or_else(|| too_late(self.transport.endpoints.current_address())));
             let may_be_applied = was_tried || !self.attempts.is_empty();
             let error = if may_be_applied { Error::OutcomeUnknown(failure) } else { Error::NotApplied(failure) };
             let _ = message.reply.send(Err(error));
+        }
+        if self.attempts.is_empty() && self.unanswered.is_empty() {
+            self.race = Race::new();
         }
     }
 }
@@ -497,52 +375,4 @@ fn poll_first(attempts: &mut [Attempt], context: &mut Context<'_>) -> Poll<(usiz
         }
     }
     Poll::Pending
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hold_is_hedged_at_half_of_its_time_and_slow_answers_at_most_double_its_attempts() {
-        let millis = Duration::from_millis;
-        let delays = |left, interval| Urgency::of_holds(millis(left), millis(interval)).hedge_delays(millis(left));
-        assert_eq!(delays(9_720, 5_000), [millis(4_860), millis(7_500)], "a heartbeat of 15 s");
-        assert_eq!(delays(8_000, 2_000), [millis(4_000), millis(6_000)], "a lock or an election of 15 s");
-        assert_eq!(delays(3_000, 5_000), [millis(1_500), millis(7_500)], "after a late answer");
-    }
-
-    #[test]
-    fn hold_behind_one_address_gets_ten_hedges_before_its_end() {
-        let left = Duration::from_secs(5);
-        let delays = |must_search| {
-            let hedges = Urgency::of_holds(left, left).hedges(left, must_search);
-            Vec::from_iter((0..20).map_while(|open| Some(hedges.delay(open)?.as_millis())))
-        };
-        assert_eq!(delays(false), [0, 2_500, 7_500]);
-        assert_eq!(delays(true), [0, 2_500, 2_750, 3_000, 3_250, 3_500, 3_750, 4_000, 4_250, 4_500, 4_750]);
-    }
-
-    #[test]
-    fn claim_behind_one_address_gets_six_hedges() {
-        let left = Duration::from_secs(10);
-        let claim = Urgency::of_claim(Duration::from_secs(1), left);
-        assert_eq!([false, true].map(|must_search| claim.hedges(left, must_search).count), [2, 6]);
-    }
-
-    #[test]
-    fn short_lease_is_hedged_and_retried_within_its_time() {
-        let millis = Duration::from_millis;
-        // An election of 1 s renews every 133 ms, and gives up after 664 ms.
-        assert_eq!(Urgency::of_holds(millis(530), millis(133)).hedge_delays(millis(530))[0], millis(265));
-        assert_eq!([0, 530, 5_000, 9_720].map(|left| longest_backoff(millis(left))), [10, 53, 500, 972].map(millis));
-    }
-
-    #[test]
-    fn fallbacks_are_spaced_and_limited() {
-        let millis = Duration::from_millis;
-        let is_due = |open, silence, was_quick| is_fallback_due(open, millis(silence), millis(5_000), was_quick);
-        assert!(is_due(10, 500, true) && is_due(1, 500, false));
-        assert!(!is_due(1, 499, true) && !is_due(11, 500, true) && !is_due(2, 500, false));
-    }
 }

@@ -5,6 +5,7 @@ use std::{
     pin::Pin,
     sync::{Arc, PoisonError},
     task,
+    time::Duration,
 };
 
 use tenure_proto::v1::{RenewItem, RenewRequest, RenewResponse};
@@ -52,7 +53,8 @@ impl RenewStream {
     /// [`Error::NotApplied`] if the runtime that owns the stream is shutting down.
     pub async fn send(&self, items: Vec<RenewItem>) -> Result<Renewal, Error> {
         let Transport { request_timeout, attempt_timeout, .. } = *self.transport;
-        self.send_with(items, Urgency::hedged_after(attempt_timeout, request_timeout)).await
+        let left = attempt_timeout.saturating_mul(2).min(request_timeout);
+        self.send_with(items, Urgency { left, limit: request_timeout, interval: Duration::ZERO }).await
     }
 
     /// Sends one message, and waits for its answer.

@@ -24,6 +24,9 @@ use crate::{
 const MAX_SILENCE: Duration = Duration::from_secs(8);
 /// The time to find another replica before a watch reports that it has lost contact.
 const REPORT_DELAY: Duration = Duration::from_secs(5);
+/// The time from the last response to that report. A watch that was paused still gets the rest after a silence.
+const MAX_CONTACT_TIME: Duration = Duration::from_secs(12);
+const MIN_REPORT_DELAY: Duration = MAX_CONTACT_TIME.saturating_sub(MAX_SILENCE);
 /// The pause after a replica has said that it is stale.
 const STALE_DELAY: Duration = Duration::from_millis(200);
 
@@ -74,7 +77,8 @@ impl RawClient {
 impl WatchStream {
     fn new(raw: &RawClient, request: WatchRequest) -> Self {
         let call = Call::new("watch", &request.namespace, &request.name, Effect::Read);
-        let retry = Retry::new(raw.transport(), call, raw.transport().request_timeout);
+        let mut retry = Retry::new(raw.transport(), call, raw.transport().request_timeout);
+        retry.begin_stream();
         let seen = request.after_revision;
         let transport = Arc::clone(raw.transport());
         let heard = transport.clock.readings();
@@ -140,7 +144,9 @@ impl WatchStream {
                 Err(failure) => {
                     self.stream = None;
                     if !self.fresh {
-                        self.retry.restart(self.transport.request_timeout.min(REPORT_DELAY));
+                        let left =
+                            self.retry.rest_of(MAX_CONTACT_TIME, self.heard).clamp(MIN_REPORT_DELAY, REPORT_DELAY);
+                        self.retry.restart(self.transport.request_timeout.min(left));
                     }
                     self.after(failure).await?;
                 }

@@ -10,7 +10,7 @@ use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    base::{error::Error, info::EndReason},
+    base::{error::Error, info::EndReason, renewal_policy::rejoin_delay},
     calls::{
         client::{Client, host_name},
         lease_builder::LeaseBuilder,
@@ -26,8 +26,6 @@ use crate::{
 const DEFAULT_DURATION: Duration = Duration::from_secs(40);
 /// The share of the interval by which heartbeats vary.
 const JITTER: f64 = 0.04;
-/// The longest pause after an error, before the next attempt.
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_STOP_BEFORE: Duration = Duration::from_millis(250);
 
 /// The settings of a [`Heartbeat`], created by [`Client::heartbeat`]. The defaults match the kubelet.
@@ -236,7 +234,7 @@ impl Task {
         loop {
             let lease = tokio::select! {
                 () = stop.cancelled() => break,
-                lease = self.acquire() => match lease {
+                lease = self.acquire(given_up.is_some()) => match lease {
                     Ok(lease) => lease,
                     Err(error) => {
                         self.status.send_replace(HeartbeatStatus::Stopped(Some(error.clone())));
@@ -280,8 +278,13 @@ impl Task {
     ///
     /// # Errors
     /// [`Error::Misuse`], which trying again does not cure.
-    async fn acquire(&self) -> Result<Lease, Error> {
+    async fn acquire(&self, was_given_up: bool) -> Result<Lease, Error> {
+        let mut failures = 0;
         loop {
+            if was_given_up || failures > 0 {
+                let random = self.lease.client.transport().random.fraction();
+                tokio::time::sleep(rejoin_delay(self.duration, failures, random)).await;
+            }
             let mut attempt = self.lease.clone().reclaim(!self.fenced).begin()?;
             let error = loop {
                 match attempt.next().await {
@@ -304,7 +307,7 @@ impl Task {
             }
             tracing::warn!(target: "tenure_client::heartbeat", %error, "cannot send a heartbeat; retrying");
             self.status.send_replace(HeartbeatStatus::Waiting { holder: String::new(), error: Some(error) });
-            tokio::time::sleep(MAX_RETRY_DELAY.min(self.duration / 10)).await;
+            failures = failures.saturating_add(1);
         }
     }
 }

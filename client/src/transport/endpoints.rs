@@ -14,8 +14,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Channel;
 
 use crate::{
-    base::random::Random,
-    transport::link::{Dial, Limits, Link, checked_address},
+    base::{bugs::bug, random::Random},
+    transport::{
+        link::{Dial, Limits, Link, checked_address},
+        parking::{Parked, Parking},
+    },
 };
 
 /// The shortest time in which a connection for renewals may be made. A hedged attempt does not wait for it.
@@ -40,6 +43,7 @@ struct State {
     failures: u64,
     /// An open connection to another endpoint, with a guard that tells its task when it is removed.
     standby: Option<(Link, DropGuard)>,
+    parking: Parking,
 }
 
 #[derive(Debug)]
@@ -63,6 +67,10 @@ impl KnownEndpoint {
     }
 }
 
+fn has_other_addresses(address: &str) -> bool {
+    name_in(address).is_some_and(|host| Names::shared().known(host).len() > 1)
+}
+
 impl State {
     fn position(&self, link: &Link) -> Option<usize> {
         self.all.iter().position(|known| known.address == link.address())
@@ -72,12 +80,16 @@ impl State {
         self.all[self.current].link.as_ref() == Some(link)
     }
 
-    /// Returns the connection to an endpoint. If it has none, that is its standby, or else a new one.
+    /// Returns the connection to an endpoint. If it has none, that is its standby, a spare, or else a new one.
     fn link(&mut self, at: usize) -> Link {
         if let Some(link) = &self.all[at].link {
             return link.clone();
         }
-        let link = self.take_standby(at).unwrap_or_else(|| Link::new(&self.all[at].address));
+        let address = self.all[at].address.clone();
+        // Behind a shared address, a spare may lead to the very replica that the client has to get away from.
+        let is_shared = self.all.len() == 1 || has_other_addresses(&address);
+        let open = self.take_standby(at).or_else(|| self.parking.take_spare(|its| its == address && !is_shared));
+        let link = open.unwrap_or_else(|| Link::new(&address));
         self.all[at].link.insert(link).clone()
     }
 
@@ -86,22 +98,21 @@ impl State {
     }
 
     /// Returns the key by which endpoints are tried: the one with the standby, then those that have not failed in their
-    /// order, then the others in turn. One that is silent on a connection of `busy` comes last, because a failure at
-    /// least ends.
-    fn order(&self, known: &KnownEndpoint, busy: &[Link]) -> impl Ord + use<> {
-        let silent = busy.iter().filter(|link| link.address() == known.address).count();
+    /// order, then the others in turn.
+    fn order(&self, known: &KnownEndpoint) -> impl Ord + use<> {
         let has_standby = self.standby.as_ref().is_some_and(|(link, _)| link.address() == known.address);
-        (silent, !has_standby, known.last_failure, known.unadvertised, known.rank)
+        (!has_standby, known.last_failure, known.unadvertised, known.rank)
     }
 
     /// Returns the endpoint to try next.
-    fn next(&self, busy: &[Link]) -> usize {
-        (0..self.all.len()).min_by_key(|at| self.order(&self.all[*at], busy)).unwrap_or_default()
+    fn next(&self) -> usize {
+        (0..self.all.len()).min_by_key(|at| self.order(&self.all[*at])).unwrap_or_default()
     }
 
     /// Notes that the endpoint in use works. The connections to all others close when their calls have ended.
     fn settle(&mut self) {
         self.take_standby(self.current);
+        self.parking.abandon_handshakes();
         for (at, known) in self.all.iter_mut().enumerate() {
             if at == self.current {
                 known.last_failure = 0;
@@ -130,8 +141,8 @@ impl Endpoints {
                 all.push(known);
             }
         }
-        let mut state = State { all, current: 0, failures: 0, standby: None };
-        state.current = state.next(&[]);
+        let mut state = State { all, current: 0, failures: 0, standby: None, parking: Parking::default() };
+        state.current = state.next();
         Ok(Self { state: Mutex::new(state), dial, limits, failures: Arc::default(), moves: Notify::new() })
     }
 
@@ -172,7 +183,7 @@ impl Endpoints {
         let state = self.state();
         let mut others = Vec::from_iter(&state.all);
         others.remove(state.current);
-        others.sort_by_key(|known| state.order(known, &[]));
+        others.sort_by_key(|known| state.order(known));
         others.into_iter().map(|known| known.address.clone()).collect()
     }
 
@@ -191,13 +202,47 @@ impl Endpoints {
         self.state().standby = None;
     }
 
-    /// Returns a connection for an attempt beside those on `busy`. It is a new one if all endpoints have one of them.
-    pub(crate) fn beside(&self, busy: &[Link]) -> Link {
+    /// Returns the addresses for the attempts of a renewal: the one in use, and then the alternatives. A spare
+    /// stands in for the standby that it was.
+    pub(crate) fn by_preference(&self) -> Vec<String> {
+        let mut others = self.alternatives();
+        let state = self.state();
+        others.sort_by_key(|address| state.standby.is_none() && !state.parking.has_spare(address));
+        [vec![state.all[state.current].address.clone()], others].concat()
+    }
+
+    /// Returns a connection to an endpoint, which is none of those that are `busy`.
+    pub(crate) fn beside(&self, address: &str, busy: &[Link]) -> Link {
         let state = &mut *self.state();
-        let is_busy = busy.iter().any(|link| link.address() == state.all[state.current].address);
-        let at = if is_busy { state.next(busy) } else { state.current };
-        let link = state.link(at);
-        if busy.contains(&link) { Link::new(link.address()) } else { link }
+        let link = state.all.iter().position(|known| known.address == address).map(|at| state.link(at));
+        link.filter(|link| !busy.contains(link)).unwrap_or_else(|| Link::new(address))
+    }
+
+    /// Parks a connection that the client has left. If it had not opened in time, a spare is used next.
+    pub(crate) fn park(&self, link: &Link, why: Parked) {
+        if bug!("bug_retry_reconnects") {
+            // Each attempt that times out takes its connection with it, so every retry costs a handshake.
+            return;
+        }
+        let state = &mut *self.state();
+        state.parking.park(link, why);
+        if why == Parked::Opening
+            && !state.all[state.current].link.as_ref().is_some_and(Link::has_answered)
+            && let Some(spare) = state.parking.take_spare(|_| true)
+            && let Some(at) = state.position(&spare)
+        {
+            state.current = at;
+            state.all[at].link = Some(spare);
+        }
+    }
+
+    /// Closes the spares, except one to another endpoint if there is no standby.
+    pub(crate) fn end_spares(&self) -> Option<Link> {
+        let State { all, current, standby, parking, .. } = &mut *self.state();
+        let is_other = |address: &str| all.iter().position(|it| it.address == address).is_some_and(|at| at != *current);
+        let candidate = parking.take_spare(|address| standby.is_none() && is_other(address));
+        while parking.take_spare(|_| true).is_some() {}
+        candidate
     }
 
     /// Returns the channel of a connection. Must be called on a tokio runtime, as the next two must.
@@ -205,10 +250,10 @@ impl Endpoints {
         self.channel_within(link, self.limits)
     }
 
-    /// Returns the channel of a connection for renewals, whose answer is of use for `limit`.
-    pub(crate) fn patient_channel(&self, link: &Link, limit: Duration) -> Channel {
+    /// Returns the channel of a connection for a renewal that has the time `left`, and is of use for `limit`.
+    pub(crate) fn patient_channel(&self, link: &Link, left: Duration, limit: Duration) -> Channel {
         let connect = self.limits.connect.max(PATIENT_CONNECT_TIMEOUT);
-        let next_address = self.limits.next_address.min(limit / 4);
+        let next_address = self.limits.next_address.min(left / 4);
         let handshake = self.limits.handshake.max(limit);
         self.channel_within(link, Limits { connect, next_address, handshake, ..self.limits })
     }
@@ -244,13 +289,8 @@ impl Endpoints {
     /// If the replica itself has answered with the failure, its connection stays until some replica serves a call.
     /// Clients that wait for a raft leader would otherwise meet it with a storm of handshakes.
     pub(crate) fn failed(&self, link: &Link, has_answered: bool) {
-        let has_other_addresses = name_in(link.address()).is_some_and(|host| Names::shared().known(host).len() != 1);
+        let may_lead_elsewhere = name_in(link.address()).is_some_and(|host| Names::shared().known(host).len() != 1);
         let state = &mut *self.state();
-        if !has_answered && link.is_stale_standby() {
-            // The replica may only have evicted it, so the same endpoint gets a new connection.
-            state.all.iter_mut().for_each(|known| drop(known.link.take_if(|its| its == link)));
-            return;
-        }
         link.avoid_its_address();
         if let Some(at) = state.position(link) {
             state.take_standby(at);
@@ -258,10 +298,10 @@ impl Endpoints {
             state.all[at].last_failure = state.failures;
         }
         if state.is_in_use(link) {
-            state.current = state.next(&[]);
+            state.current = state.next();
         }
         if let Some(known) = state.all.iter_mut().find(|known| known.link.as_ref() == Some(link))
-            && (!has_answered || has_other_addresses)
+            && (!has_answered || may_lead_elsewhere)
         {
             known.link = None;
         }
@@ -419,21 +459,12 @@ mod tests {
     }
 
     #[test]
-    fn hedged_attempt_returns_to_a_silent_endpoint_only_if_all_are_silent() {
+    fn hedge_at_a_silent_endpoint_gets_another_connection() {
         let endpoints = endpoints(&THREE, 0).unwrap();
-        let order = endpoints.in_order();
-        let mut busy = vec![endpoints.current()];
-        for expected in [1, 2, 1, 2] {
-            let refused = endpoints.beside(&busy);
-            assert_eq!(refused.address(), order[expected]);
-            endpoints.failed(&refused, false);
-        }
-        assert_eq!(endpoints.current(), busy[0]);
-        for _ in 0..2 {
-            busy.push(endpoints.beside(&busy));
-        }
-        let new = endpoints.beside(&busy);
-        assert!(new.address() == order[0] && new != busy[0]);
+        let first = endpoints.current();
+        assert_eq!(endpoints.beside(first.address(), &[]), first);
+        let new = endpoints.beside(first.address(), std::slice::from_ref(&first));
+        assert!(new.address() == first.address() && new != first);
         endpoints.move_to(&new);
         assert_eq!(endpoints.current(), new);
     }
@@ -444,38 +475,37 @@ mod tests {
             let endpoints = endpoints(&THREE, 0).unwrap();
             let (order, first) = (endpoints.in_order(), endpoints.current());
             assert_eq!(endpoints.alternatives(), order[1..]);
-            let (standby, _) = Link::standby(&order[2]);
+            let standby = Link::new(&order[2]);
             let taken = endpoints.offer_standby(&standby);
             endpoints.answered(&first);
             assert!(!taken.is_cancelled());
             if !is_hedge {
                 endpoints.failed(&first, false);
             }
-            assert_eq!(endpoints.beside(&Vec::from_iter(is_hedge.then_some(first))), standby);
+            assert_eq!(endpoints.beside(&endpoints.by_preference()[usize::from(is_hedge)], &[]), standby);
             assert!(taken.is_cancelled());
             endpoints.failed(&standby, false);
             assert_ne!(endpoints.current_address(), order[2]);
         }
     }
 
-    #[test]
-    fn closed_standby_costs_one_new_connection_to_the_same_replica() {
-        let endpoints = endpoints(&THREE, 0).unwrap();
-        let order = endpoints.in_order();
-        let (standby, closed) = Link::standby(&order[2]);
-        endpoints.offer_standby(&standby);
-        assert_eq!(fail(&endpoints), order[2]);
-        closed.cancel();
-        assert_eq!(fail(&endpoints), order[2]);
-        assert_ne!(endpoints.current(), standby);
-        assert_eq!(fail(&endpoints), order[1]);
+    #[tokio::test]
+    async fn spare_is_reused_unless_its_address_stands_for_several_replicas() {
+        for (addresses, is_reused) in [(&THREE[..], true), (&THREE[..1], false)] {
+            let endpoints = endpoints(addresses, 0).unwrap();
+            let first = endpoints.current();
+            drop(endpoints.channel(&first));
+            endpoints.failed(&first, false);
+            endpoints.park(&first, Parked::Overtaken);
+            assert_eq!(endpoints.beside(first.address(), &[]) == first, is_reused);
+        }
     }
 
     #[test]
     fn standby_ends_when_the_client_moves_to_its_replica() {
         let endpoints = endpoints(&THREE, 0).unwrap();
         let other = &endpoints.alternatives()[0];
-        let taken = endpoints.offer_standby(&Link::standby(other).0);
+        let taken = endpoints.offer_standby(&Link::new(other));
         endpoints.move_to(&Link::new(other));
         assert!(taken.is_cancelled());
     }
@@ -485,7 +515,7 @@ mod tests {
         let endpoints = endpoints(&["a:1"], 0).unwrap();
         let learn = |live: &[&str]| endpoints.learn(&owned(live), &Random::seeded(1));
         learn(&["b:1", "c:1"]);
-        let taken = endpoints.offer_standby(&Link::standby("b:1").0);
+        let taken = endpoints.offer_standby(&Link::new("b:1"));
         learn(&["b:1"]);
         assert!(!taken.is_cancelled());
         learn(&["c:1"]);

@@ -3,7 +3,11 @@
 //! The order is random and never changes, so clients return to an even spread after any kill or restart, and those at
 //! home have nothing to do. See docs/contributing/sdk-rules.md.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use tenure_names::{Names, Patience};
 use tenure_proto::v1::ListRequest;
@@ -32,6 +36,7 @@ impl Transport {
     /// Notes that a connection has served a call, and looks for the home of the client in the background if that is
     /// due. Must be called on a tokio runtime.
     pub(crate) fn answered(self: &Arc<Self>, link: &Link) {
+        self.was_served.store(true, Ordering::Relaxed);
         self.endpoints.answered(link);
         if self.endpoints.can_compare() && self.search_timer.take_turn() {
             tokio::spawn(search(Arc::clone(self)));

@@ -67,7 +67,7 @@ pub(crate) struct Limits {
     pub(crate) connect: Duration,
     /// The time that one address of a name has before the next one is tried beside it.
     pub(crate) next_address: Duration,
-    /// The time for a TLS handshake. It is that of an answer, because a busy server lets handshakes wait, and a client
+    /// The time for a TLS handshake. It outlasts an attempt, because a busy server lets handshakes wait, and a client
     /// that began anew would only add to its work.
     pub(crate) handshake: Duration,
 }
@@ -97,8 +97,8 @@ struct Inner {
     has_answered: AtomicBool,
     /// Ends a connection that is still being made, whose handshake would cost a busy replica for nothing.
     dropped: CancellationToken,
-    /// A token that is cancelled when the first connection ends. Only a link that began as a standby has one.
-    closed: Option<CancellationToken>,
+    /// A token that is cancelled when the first connection ends.
+    closed: CancellationToken,
 }
 
 impl Drop for Inner {
@@ -116,29 +116,19 @@ impl PartialEq for Link {
 impl Link {
     /// Makes no connection yet. The address must come from [`checked_address`].
     pub(crate) fn new(address: &str) -> Self {
-        Self::with_token(address, None)
-    }
-
-    /// Makes the link of a standby, and a token that is cancelled when its connection ends.
-    pub(crate) fn standby(address: &str) -> (Self, CancellationToken) {
-        let closed = CancellationToken::new();
-        (Self::with_token(address, Some(closed.clone())), closed)
-    }
-
-    /// Tells whether this is a standby whose connection ended before it had served a call.
-    pub(crate) fn is_stale_standby(&self) -> bool {
-        self.0.closed.as_ref().is_some_and(CancellationToken::is_cancelled) && !self.has_answered()
-    }
-
-    fn with_token(address: &str, closed: Option<CancellationToken>) -> Self {
         Self(Arc::new(Inner {
             address: address.to_owned(),
             channels: PerRuntime::default(),
             in_use: InUse::default(),
             has_answered: AtomicBool::new(false),
             dropped: CancellationToken::new(),
-            closed,
+            closed: CancellationToken::new(),
         }))
+    }
+
+    /// Waits until the first connection has ended.
+    pub(crate) async fn closed(&self) {
+        self.0.closed.cancelled().await;
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -219,7 +209,7 @@ async fn connect(
     in_use: InUse,
     limits: Limits,
     dial: Dial,
-    closed: Option<CancellationToken>,
+    closed: CancellationToken,
 ) -> io::Result<TokioIo<Connection>> {
     let host = uri.host().unwrap_or_default();
     let address = format!("{host}:{}", uri.port_u16().unwrap_or_default());
@@ -247,7 +237,7 @@ async fn connect(
         .await
         .map_err(|_| io::ErrorKind::TimedOut)?
         .map(|mut connection| {
-            connection.open = closed.map(CancellationToken::drop_guard);
+            connection.open = Some(closed.drop_guard());
             TokioIo::new(connection)
         })
 }

@@ -5,6 +5,8 @@ pub(crate) mod endpoints;
 pub(crate) mod home;
 pub(crate) mod link;
 mod pacing;
+pub(crate) mod parking;
+pub(crate) mod patience;
 pub(crate) mod retry;
 pub(crate) mod search_timer;
 pub(crate) mod shared;

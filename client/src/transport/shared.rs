@@ -4,7 +4,7 @@
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -21,11 +21,12 @@ use crate::{
         clock::{HolderClock, Readings},
         outage::Warnings,
         random::Random,
+        renewal_policy::Load,
     },
     guard::registry::Registry,
     transport::{
-        channel::AttemptChannel, endpoints::Endpoints, link::Link, search_timer::SearchTimer, silence::SilenceListener,
-        token::Token,
+        channel::AttemptChannel, endpoints::Endpoints, link::Link, patience::Silences, search_timer::SearchTimer,
+        silence::SilenceListener, token::Token,
     },
 };
 
@@ -40,15 +41,17 @@ pub(crate) struct Transport {
     /// The token that is sent with every call, if there is one.
     pub(crate) token: Option<Arc<Token>>,
     pub(crate) clock: Arc<HolderClock>,
+    /// The time from which [`Transport::now`] counts.
+    pub(crate) started: Readings,
     pub(crate) random: Random,
     /// The time for one call, all attempts together.
     pub(crate) request_timeout: Duration,
     /// The time for one attempt at one endpoint.
     pub(crate) attempt_timeout: Duration,
-    /// Set while responses seem to take longer than that, so that attempts get more time.
-    pub(crate) is_slow: AtomicBool,
-    /// Set if the last response to a renewal was slow. A silence then suggests a busy cluster.
-    pub(crate) was_renewal_slow: AtomicBool,
+    pub(crate) silences: Silences,
+    pub(crate) load: Mutex<Load>,
+    /// Set once a replica has served a call, which proves the settings right.
+    pub(crate) was_served: AtomicBool,
     /// Limits the hedges of releases, because each opens a connection.
     pub(crate) release_hedges: Semaphore,
     /// The time at which a quick stream last broke behind one address, unless a response was slow since.
@@ -94,6 +97,14 @@ impl CompanionTask {
             *running = Some(spawn(transport));
         }
     }
+
+    /// Ends the task and starts this one in its place, unless there is to be none. Must be called on a tokio runtime.
+    pub(crate) fn replace(&self, task: impl Future<Output = ()> + Send + 'static) {
+        if self.spawn.is_some() {
+            let earlier = self.running.lock().unwrap_or_else(PoisonError::into_inner).replace(tokio::spawn(task));
+            earlier.inspect(JoinHandle::abort);
+        }
+    }
 }
 
 impl Drop for CompanionTask {
@@ -105,6 +116,14 @@ impl Drop for CompanionTask {
 }
 
 impl Transport {
+    pub(crate) fn now(&self) -> Duration {
+        self.clock.readings().elapsed_max(self.started)
+    }
+
+    pub(crate) fn load(&self) -> MutexGuard<'_, Load> {
+        self.load.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Notes a failure as [`Endpoints::failed`] does.
     pub(crate) fn failed(&self, link: &Link, has_answered: bool) {
         self.search_timer.postpone(&self.random);

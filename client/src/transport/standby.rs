@@ -28,6 +28,8 @@ use crate::transport::{
 const HEADER: &str = "tenure-standby";
 /// The time from the first announced renewal to the first try. A short-lived command ends before it.
 const FIRST_DELAY: RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(10);
+/// The time before a spare is marked. The replica must have ended the call that was cancelled on it.
+const SPARE_DELAY: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(2);
 /// The time before any later try. It keeps the handshakes of new standbys out of a failover.
 const RETRY_DELAY: RangeInclusive<Duration> = Duration::from_secs(30)..=Duration::from_secs(60);
 const MAX_DOUBLINGS: u32 = 4;
@@ -72,12 +74,16 @@ pub(crate) fn announcement(link: &Link, headers: &MetadataMap) -> Option<SocketA
 }
 
 impl Transport {
-    /// Notes the announcement of a renewal, and starts to keep a standby if it allows one. Must be called on the tokio
-    /// runtime of the renewals.
+    /// Notes the announcement of a renewal, and starts to keep a standby if it allows one. Under a light load, it ends
+    /// the spares. Must be called on the tokio runtime of the renewals.
     pub(crate) fn renewed(self: &Arc<Self>, announced: Option<SocketAddr>) {
         *self.announced.lock().unwrap_or_else(PoisonError::into_inner) = announced;
-        if self.wants_standby_beside().is_some() {
-            self.standby.run(self);
+        let is_light = self.load().is_light();
+        let spare = is_light.then(|| self.endpoints.end_spares()).flatten();
+        match (self.wants_standby_beside(), spare) {
+            (None, _) => {}
+            (Some(_), None) => self.standby.run(self),
+            (Some(_), spare) => self.standby.replace(run(Arc::downgrade(self), spare)),
         }
     }
 
@@ -120,18 +126,22 @@ enum End {
 
 /// Spawns the task that keeps a standby. It ends when none is wanted, and the next announced renewal starts it again.
 pub(crate) fn spawn(transport: &Arc<Transport>) -> JoinHandle<()> {
-    tokio::spawn(run(Arc::downgrade(transport)))
+    tokio::spawn(run(Arc::downgrade(transport), None))
 }
 
-async fn run(client: Weak<Transport>) {
+async fn run(client: Weak<Transport>, mut spare: Option<Link>) {
     let mut failed: Option<String> = None;
     let mut rejections = 0;
-    pause(&client, FIRST_DELAY).await;
-    while let Some(alternatives) = wanting(&client).map(|transport| transport.endpoints.alternatives()) {
-        if let Some(address) = choose(&alternatives, failed.as_deref())
+    pause(&client, if spare.is_some() { SPARE_DELAY } else { FIRST_DELAY }).await;
+    let new_link = |transport: Arc<Transport>, failed: Option<&str>| {
+        let is_light = transport.load().is_light();
+        choose(&transport.endpoints.alternatives(), failed).filter(|_| is_light).map(|address| Link::new(address))
+    };
+    while let Some(new) = wanting(&client).map(|transport| new_link(transport, failed.as_deref())) {
+        if let Some(link) = spare.take().or(new)
             && let Some(_permit) = Permit::take()
         {
-            let end = keep(&client, address).await;
+            let (end, address) = (keep(&client, &link).await, link.address());
             tracing::debug!(
                 target: "tenure_client::standby",
                 endpoint = address,
@@ -142,7 +152,7 @@ async fn run(client: Weak<Transport>) {
             rejections = if end == End::Rejected { rejections + 1 } else { 0 };
             match end {
                 End::Taken => failed = None,
-                End::Rejected | End::Failed => failed = Some(address.clone()),
+                End::Rejected | End::Failed => failed = Some(address.to_owned()),
                 End::Unwanted => return,
             }
         }
@@ -160,19 +170,19 @@ async fn pause(client: &Weak<Transport>, range: RangeInclusive<Duration>) {
     tokio::time::sleep(delay.unwrap_or_default()).await;
 }
 
-/// Opens a standby, offers it for a failover, and refreshes it until it ends.
-async fn keep(client: &Weak<Transport>, address: &str) -> End {
-    let (link, closed) = Link::standby(address);
-    let Some(channel) = client.upgrade().map(|transport| transport.endpoints.patient_channel(&link, MARK_TIMEOUT))
+/// Marks a standby, offers it for a failover, and refreshes it until it ends.
+async fn keep(client: &Weak<Transport>, link: &Link) -> End {
+    let Some(channel) =
+        client.upgrade().map(|transport| transport.endpoints.patient_channel(link, MARK_TIMEOUT, MARK_TIMEOUT))
     else {
         return End::Unwanted;
     };
-    let Some(replica) = mark(&link, &channel).await else { return End::Rejected };
+    let Some(replica) = mark(link, &channel).await else { return End::Rejected };
     let taken = match wanting(client) {
         None => return End::Unwanted,
         // Two endpoints can be names of one replica.
         Some(transport) if transport.wants_standby_beside() == Some(replica) => return End::Rejected,
-        Some(transport) => transport.endpoints.offer_standby(&link),
+        Some(transport) => transport.endpoints.offer_standby(link),
     };
     let refresh = async {
         loop {
@@ -180,7 +190,7 @@ async fn keep(client: &Weak<Transport>, address: &str) -> End {
             if wanting(client).is_none() {
                 return End::Unwanted;
             }
-            if mark(&link, &channel).await.is_none() {
+            if mark(link, &channel).await.is_none() {
                 return End::Failed;
             }
         }
@@ -188,7 +198,7 @@ async fn keep(client: &Weak<Transport>, address: &str) -> End {
     tokio::select! {
         biased;
         () = taken.cancelled() => End::Taken,
-        () = closed.cancelled() => End::Failed,
+        () = link.closed() => End::Failed,
         end = refresh => end,
     }
 }

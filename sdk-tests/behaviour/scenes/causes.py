@@ -11,8 +11,7 @@ it warns at once with the same words, and leads when the mistake is mended from 
   protocol. A candidate goes on.
 - `wrong-scheme`: An acquire is told at once: `https://` or `TLS` without encryption at a port that needs it, and
   `http://` or `TLS` the other way round. A candidate goes on.
-- `one-wrong-url`: A first URL with a wrong certificate, port or scheme does not fail a call that the second URL can
-  serve.
+- `one-wrong-url`: A URL with a wrong certificate, port or scheme does not fail a call that the other URL can serve.
 """
 
 from __future__ import annotations
@@ -144,7 +143,7 @@ def other_url_serves_the_call(stage: Stage) -> None:
         (plain, stage.url(*stage.api(secure))),
         (plain, stage.url(*stage.other_api(plain))),
     ]
-    # The Rust SDK begins with a random endpoint.
-    for replica, wrong in wrong_urls * (5 if stage.speaks_grpc else 1):
+    # A client begins with a random endpoint.
+    for replica, wrong in wrong_urls * 5:
         driver.must("connect", urls=[wrong, stage.direct(replica)], timeout_ms=20_000, **stage.credentials(replica))
         driver.must("acquire", name=stage.lease_name())

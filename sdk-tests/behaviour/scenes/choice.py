@@ -27,7 +27,7 @@ SETTLED = 5 + HOLD / 3 + 2 + HOLD / 3
 def renewals_move_to_the_nearest_replica_and_away_when_it_fails(stage: Stage) -> None:
     replica, name = stage.world.plain, stage.lease_name()
     near = stage.relay(replica)
-    # The Rust SDK begins at random, so most of the URLs are far away.
+    # A client begins at random, so most of the URLs are far away.
     driver = stage.connected(*(stage.far_url(replica) for _ in range(4)), stage.url(near.host))
     renewals = Renewals(name, driver.must("acquire", name=name, duration_ms=HOLD * 1000)["token"], [near])
     until(lambda: renewals.attempts, "a renewal has gone to the nearest replica", 3 * HOLD)

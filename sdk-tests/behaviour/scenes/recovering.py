@@ -6,6 +6,8 @@
   A release whose responses are merely late still succeeds.
 - `slow-election`: All responses become 4.5 s late, and the leader resigns. The candidate leads within 60 s. A claim
   whose response is 2.3 s late keeps its grant.
+- `slow-handshakes`: Every TLS handshake takes 4 s, which is longer than an attempt. With three endpoints, a call
+  succeeds after at most two handshakes.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from .renewing import DURATION, expect_held
 
 SILENT_CONNECTIONS = 5
 STANDBY = "the-standby"
+HANDSHAKE_TIME = 4
 
 
 @scene("one-address")
@@ -181,3 +184,24 @@ def claim_waits_for_a_late_response(stage: Stage) -> None:
     leader.release()
     driver.success("campaign")
     expect_equal(len(named), 0, "the number of releases and new requests")
+
+
+@scene("slow-handshakes")
+def handshake_outlives_its_attempt(stage: Stage) -> None:
+    replica, name = stage.world.secure, stage.lease_name()
+    relays = [stage.relay(replica) for _ in range(3)]
+    # The search for the home may begin further handshakes once the call has succeeded.
+    is_for_the_call: dict[Link, bool] = {}
+
+    def delay(_: Relay, link: Link, __: bytes) -> None:
+        if link not in is_for_the_call:
+            is_for_the_call[link] = not replica.lease(name)
+            time.sleep(HANDSHAKE_TIME)
+
+    for relay in relays:
+        relay.listeners.append(delay)
+    urls = (stage.url(stage.name(relay).host, tls=True) for relay in relays)
+    driver = stage.connected(*urls, discovery=False, **stage.credentials(replica))
+    driver.must("acquire", name=name, duration_ms=LONG_MS)
+    handshakes = sum(is_for_the_call.copy().values())
+    expect(handshakes <= 2, f"the call has begun {handshakes} handshakes")

@@ -80,7 +80,7 @@ const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the times for a claim. It must arrive soon, so it is hedged early, but its answer may be late.
 pub(crate) fn claim_urgency(duration: Duration, request_timeout: Duration) -> Urgency {
-    Urgency::of_claim(duration.min(CLAIM_TIMEOUT) / 2, duration.min(request_timeout))
+    Urgency { left: duration.min(CLAIM_TIMEOUT), limit: duration.min(request_timeout), interval: Duration::ZERO }
 }
 
 /// The time after which a holder claims a grant on which it relies already. A claim at once would take the one entry that

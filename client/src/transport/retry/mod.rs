@@ -4,7 +4,6 @@
 //! **Invariant**: a call that may have taken effect is sent again only if a second one is harmless. An error says
 //! that nothing changed only if no attempt is in doubt.
 
-mod patience;
 mod release;
 
 use std::{
@@ -16,7 +15,6 @@ use std::{
 
 use tonic::{Status, Streaming, TimeoutExpired};
 
-use self::patience::{Patience, SHORT_TIMEOUT, SUSPICION};
 pub(crate) use self::release::Released;
 use crate::{
     base::{
@@ -25,19 +23,18 @@ use crate::{
         code::Code,
         error::{Conclusion, Error, Failure},
         outage::{PERSISTENT_FAILURES, Trouble},
+        renewal_policy::{MAX_BACKOFF, MIN_BACKOFF},
     },
     transport::{
         channel::{AttemptChannel, SentFlag},
         link::Link,
+        parking::Parked,
+        patience::{Patience, SHORT_TIMEOUT, SUSPICION},
         shared::Transport,
         silence::{FailedAttempts, SilenceTimer},
         watchdog::{PING_TIMEOUT, Watchdog},
     },
 };
-
-/// The first back-off; each further one is twice as long, up to [`MAX_BACKOFF`].
-pub(crate) const MIN_BACKOFF: Duration = Duration::from_millis(10);
-pub(crate) const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The time for which a call goes on when the settings fit no endpoint. A file may be about to be replaced, and the
 /// listener for silent calls is told within this time.
@@ -103,8 +100,6 @@ pub(crate) struct Retry {
     removed: usize,
     /// The endpoints that the settings of this client do not fit.
     unfit: BTreeSet<String>,
-    /// Set once a replica has served the call. Its settings were right then, and it has something to lose.
-    was_served: bool,
     /// Set once the call may have taken effect without an answer.
     in_doubt: bool,
     /// Set once an attempt has failed in such a way that it may still arrive.
@@ -132,7 +127,6 @@ impl Retry {
             failures: 0,
             removed: 0,
             unfit: BTreeSet::new(),
-            was_served: false,
             in_doubt: false,
             has_stray_attempt: false,
             failed: FailedAttempts::default(),
@@ -204,7 +198,7 @@ impl Retry {
                 *self.stream_broke_at() = None;
             }
             if latency < self.transport.attempt_timeout {
-                self.transport.is_slow.store(false, Ordering::Relaxed);
+                self.transport.silences.reset();
             }
         }
         if let Some(link) = &self.link {
@@ -221,8 +215,8 @@ impl Retry {
         self.transport.stream_broke_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins a new wait, which may meet the replica at which a stream of this client has just broken.
-    pub(crate) fn begin_wait(&mut self) {
+    /// Begins a new wait or watch, which may meet the replica at which a stream of this client has just broken.
+    pub(crate) fn begin_stream(&mut self) {
         let broke_at = *self.stream_broke_at();
         if broke_at.is_some_and(|at| !self.rest_of(SUSPICION, at).is_zero()) {
             self.patience.shorten();
@@ -328,6 +322,9 @@ impl Retry {
             && (own_limit || !matches!(failure.code, Code::ResourceExhausted | Code::Aborted | Code::Unauthenticated))
         {
             self.transport.failed(&link, failure.reason.is_some());
+            if failure.is_silence() {
+                self.transport.endpoints.park(&link, if failure.unsent { Parked::Opening } else { Parked::Silent });
+            }
         }
         self.failures += 1;
         self.adapt_patience(&failure);
@@ -356,8 +353,10 @@ impl Retry {
         };
         // The timer of the attempt may run a little faster than the clock of this client.
         let has_timed_out = waited >= self.transport.attempt_timeout / 10 * 9;
-        if self.patience.failed(has_timed_out && !failure.unsent && failure.reason.is_none()) {
-            self.transport.is_slow.store(true, Ordering::Relaxed);
+        self.patience.failed();
+        if has_timed_out && !failure.unsent && failure.reason.is_none() {
+            let now = self.transport.now();
+            self.transport.silences.add(now.saturating_sub(waited), now);
         }
     }
 
@@ -387,20 +386,24 @@ impl Retry {
             self.unfit.remove(&failure.endpoint);
         } else if self.failures >= PERSISTENT_FAILURES {
             let was_silent = failure.message == TimeoutExpired(()).to_string();
-            failure.always_closed = failure.local && !failure.unsent && !was_silent && !self.was_served;
+            failure.always_closed = failure.local && !failure.unsent && !was_silent && !self.was_served();
             let has_cause = failure.unsent && failure.code == Code::Unavailable;
             self.transport.warnings.warn(if has_cause { Trouble::Unreachable } else { Trouble::Unanswered }, failure);
         }
     }
 
+    fn was_served(&self) -> bool {
+        self.transport.was_served.load(Ordering::Relaxed)
+    }
+
+    /// Tells whether the settings are wrong. If they have worked before, a proxy or a file is being replaced.
     fn fits_no_endpoint(&self) -> bool {
-        self.unfit.len() >= self.transport.endpoints.len()
+        !self.was_served() && self.unfit.len() >= self.transport.endpoints.len()
     }
 
     /// Tells whether the settings have fit no endpoint for long enough, and at enough of the addresses of a name.
     fn is_hopeless(&self) -> bool {
-        !self.was_served
-            && self.fits_no_endpoint()
+        self.fits_no_endpoint()
             && self.failures >= PERSISTENT_FAILURES
             && self.transport.clock.readings().elapsed_max(self.started) >= WRONG_SETTING_TIMEOUT
     }
@@ -422,7 +425,7 @@ impl Retry {
         match self.call.effect {
             Effect::Once => self.remaining(),
             Effect::Read | Effect::Idempotent | Effect::Remembered => {
-                let is_slow = self.transport.is_slow.load(Ordering::Relaxed);
+                let is_slow = self.transport.silences.is_cluster_slow();
                 self.remaining().min(self.patience.timeout(self.transport.attempt_timeout, is_slow))
             }
         }
@@ -444,7 +447,6 @@ impl Retry {
     /// Forgets earlier failures after an answer that does not end the call. The time of the call runs on.
     pub(crate) fn reset_failures(&mut self) {
         (self.failures, self.removed) = (0, 0);
-        self.was_served = true;
         self.transport.warnings.answered();
         self.failed.take();
         self.causes.clear();

@@ -2,25 +2,19 @@
 //!
 //! **Invariant**: the usual attempts keep their time, so a hedge never makes a release fail on a slow cluster.
 
-use std::{
-    future::pending,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use tenure_proto::v1::{ReleaseRequest, ReleaseResponse, release_response::Outcome};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
-use super::{
-    Retry,
-    patience::{SHORT_TIMEOUT, release_hedges},
-};
+use super::Retry;
 use crate::{
     base::{convert, error::Error},
     transport::{
         channel::{AttemptChannel, SentFlag},
         link::Link,
+        patience::{SHORT_TIMEOUT, release_hedges},
         shared::{Transport, lease_service, with_timeout},
     },
 };
@@ -85,7 +79,7 @@ async fn hedge(
     limit: Duration,
     flags: &mut Vec<SentFlag>,
 ) -> (Link, ReleaseResponse) {
-    let must_search = transport.endpoints.len() == 1 && !transport.was_renewal_slow.load(Ordering::Relaxed);
+    let must_search = transport.endpoints.len() == 1 && transport.load().is_light();
     // All timers start now.
     let timers = Vec::from_iter(release_hedges(limit, must_search).into_iter().map(sleep));
     for timer in timers {

@@ -134,3 +134,16 @@ async fn refused_connection_moves_on_at_once_and_is_reported() {
     let error = retry.after(unknown()).await.unwrap_err();
     assert_eq!(error.failure().earlier.len(), 3, "{error}");
 }
+
+#[tokio::test]
+async fn proxy_without_a_route_is_a_wrong_port_only_if_the_client_was_never_served() {
+    for was_served in [false, true] {
+        let client = Client::builder().endpoints(["a:1"]).seed(1).build().unwrap();
+        if was_served {
+            client.transport().answered(&client.transport().endpoints.current());
+        }
+        let mut retry = Retry::new(client.transport(), Call::new("watch", "", "a", Effect::Read), Duration::ZERO);
+        let no_route = retry.failure(&Status::unimplemented(""));
+        assert_eq!(retry.after(no_route).await.unwrap_err().is_retryable(), was_served);
+    }
+}

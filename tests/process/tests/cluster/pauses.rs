@@ -57,6 +57,30 @@ async fn stopping_all_replicas_ends_no_lease_with_time_left() -> anyhow::Result<
     cluster.passed()
 }
 
+/// A CPU quota stops and resumes the replicas in the same way.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_throttled_cluster_keeps_its_raft_leader() -> anyhow::Result<()> {
+    let mut cluster = Cluster::failovers("throttled").await?;
+    let raft_leader = cluster.raft_leader().await?;
+    let term = cluster.api().status().await?.term;
+    let logged = cluster.replica(raft_leader)?.log_text()?.len();
+    for stopped_ms in [90, 190, 290, 390, 990].repeat(4) {
+        cluster.replicas.iter().try_for_each(|replica| replica.signal(Signal::STOP))?;
+        tokio::time::sleep(Duration::from_millis(stopped_ms)).await;
+        // The followers have their turn first, and find that the raft leader has been silent.
+        for is_leader in [false, true] {
+            let mut resumed = cluster.replicas.iter().filter(|replica| (replica.id == raft_leader) == is_leader);
+            resumed.try_for_each(|replica| replica.signal(Signal::CONT))?;
+            tokio::time::sleep(Duration::from_millis(30)).await;
+        }
+    }
+    let log = cluster.replica(raft_leader)?.log_text()?;
+    ensure!(!log[logged..].contains("NoQuorum"), "the Raft leader has stepped down");
+    ensure!(cluster.api().status().await?.term == term, "there was an election");
+    cluster.passed()
+}
+
 /// Followers that report 3 s without serving may refuse their raft leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pause_does_not_count_as_time_without_serving() -> anyhow::Result<()> {

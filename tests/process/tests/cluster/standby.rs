@@ -1,9 +1,9 @@
 //! Standby connections between the Rust SDK and replicas with TLS, and their headers on the JSON port.
 
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fs, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use tenure_client::{Client, ClientBuilder, Lease};
 use tenure_tests::{
@@ -122,6 +122,32 @@ async fn holder_renews_on_its_standby_after_its_replica_is_killed() -> anyhow::R
     let after = of_client(&standby)?;
     ensure!(client.endpoint() == standby, "it uses {}", client.endpoint());
     ensure!(!after.is_empty() && after.iter().all(|its| before.contains(its)), "{before:?} became {after:?}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_hedges_during_stalls_open_no_connection_and_keep_the_standby() -> anyhow::Result<()> {
+    let (cluster, certificates) = start("standby-stalls", Settings::calm(), "").await?;
+    let client = client_of(&cluster.endpoints()).tls(certificates.tls()).build()?;
+    // It is hedged after 4.9 s, and again after 7.3 s.
+    let lease = client.lease("held").renew_every(Duration::from_millis(250)).acquire().await?;
+    tokio::time::sleep(LONGEST_DELAY).await;
+    await_standbys(&cluster, 1).await?;
+    let connections = || {
+        let each = cluster.replicas.iter().map(|replica| connections_to(&replica.client.addr()));
+        anyhow::Ok(BTreeSet::from_iter(each.collect::<anyhow::Result<Vec<_>>>()?.concat()))
+    };
+    let before = connections()?;
+    for _ in 0..2 {
+        cluster.replicas.iter().try_for_each(|replica| replica.signal(Signal::STOP))?;
+        tokio::time::sleep(Duration::from_millis(5_800)).await;
+        cluster.replicas.iter().try_for_each(|replica| replica.signal(Signal::CONT))?;
+        renewed(&lease).await?;
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        soon(await_standbys(&cluster, 1)).await??;
+        ensure!(connections()?.is_subset(&before), "{before:?} became {:?}", connections()?);
+    }
     cluster.passed()
 }
 

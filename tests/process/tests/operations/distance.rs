@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use futures::future::join_all;
-use tenure_tests::{Cluster, Settings, api, clock, proxy::Proxy, wait::eventually};
+use rustix::process::Signal;
+use tenure_tests::{Cluster, Settings, api, clock, proxy::Proxy};
 
-use crate::operator::{granted, healthy, logged, start_led_by_first, times_logged};
+use crate::operator::{granted, healthy, logged, start_led_by_first};
 
 /// Prepares a cluster with a round trip of 200 ms between its replicas.
 async fn far(name: &str, top: &'static str) -> anyhow::Result<(Cluster, Vec<Proxy>)> {
@@ -89,23 +90,26 @@ async fn killed_raft_leader_is_replaced_without_an_election_timeout() -> anyhow:
     cluster.passed()
 }
 
+/// openraft's own timer needs at least 450 ms, and a term of 1 s survives 530 ms.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn follower_stands_early_only_if_the_process_of_the_raft_leader_is_gone() -> anyhow::Result<()> {
-    const EARLY: &str = "the process of the Raft leader is gone";
-    let mut cluster = Cluster::prepare("early", Settings::calm())?;
-    start_led_by_first(&mut cluster).await?;
-    cluster.replicas[0].signal(rustix::process::Signal::STOP)?;
-    granted(&cluster.replicas[1], "lease", "me").await?;
-    cluster.replicas[0].signal(rustix::process::Signal::CONT)?;
-    healthy(&cluster).await?;
-    ensure!(times_logged(&cluster, EARLY)? == 0);
-    let raft_leader = cluster.raft_leader().await?;
-    cluster.replica(raft_leader)?.kill()?;
-    eventually(async || {
-        ensure!(times_logged(&cluster, EARLY)? > 0);
-        Ok(())
-    })
-    .await?;
-    granted(cluster.replica(raft_leader % 3 + 1)?, "lease", "me").await?;
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_frozen_raft_leader_is_replaced_when_its_lease_ends() -> anyhow::Result<()> {
+    let mut cluster = Cluster::failovers("frozen").await?;
+    let mut gaps = Vec::new();
+    for round in 0..5 {
+        healthy(&cluster).await?;
+        let frozen = cluster.raft_leader().await?;
+        let follower = cluster.replica(frozen % 3 + 1)?.api.clone();
+        let name = format!("lease-{round}");
+        let token = follower.grant(api::acquire("default", &name, "me", 60_000)).await?.token;
+        let begun = clock::now();
+        cluster.replica(frozen)?.signal(Signal::STOP)?;
+        follower.renew(vec![api::renewal(token)]).await?;
+        gaps.push(clock::since(begun));
+        cluster.replica(frozen)?.signal(Signal::CONT)?;
+    }
+    gaps.sort_unstable();
+    println!("renewals took {gaps:?}");
+    ensure!(gaps[2] < Duration::from_millis(400), "{gaps:?}");
     cluster.passed()
 }

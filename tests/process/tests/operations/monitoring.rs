@@ -1,8 +1,9 @@
 //! The metrics, the alerts and the dashboard, judged by a real Prometheus.
 
-use std::{collections::BTreeSet, fs, path::PathBuf};
+use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, ensure};
+use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 use tenure_tests::{
@@ -11,7 +12,7 @@ use tenure_tests::{
     v1,
     wait::{HANG_TIMEOUT, eventually},
 };
-use tokio::process::Command;
+use tokio::{process::Command, task::JoinSet, time::sleep};
 
 use crate::operator::{configure, tenure};
 
@@ -189,6 +190,46 @@ async fn alerts_fire_for_a_flapping_election_and_for_nodes_that_go_together() ->
     eventually(async || {
         api.acquire(election("flaps")).await?;
         firing(r#"alertname="TenureElectionFlapping",namespace="default",name="flaps""#).await
+    })
+    .await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replica_that_lacks_cpu_raises_an_alert_and_stops_hedges_before_a_lease_is_lost() -> anyhow::Result<()> {
+    let cluster = Cluster::one("overload-alert").await?;
+    let (replica, api) = (&cluster.replicas[0], cluster.api());
+    let prometheus = Prometheus::scraping(&[replica.http.addr()])?;
+    let token = api.grant(api::acquire("default", "held", "me", 10_000)).await?.token;
+    let is_overloaded = async || {
+        let response = api.renew(vec![api::renewal(token)]).await?;
+        ensure!(matches!(response.results[0].result, Some(v1::renew_result::Result::Renewed(_))), "{response:?}");
+        Ok(response.overloaded)
+    };
+    ensure!(!is_overloaded().await?);
+
+    let readers = JoinSet::from_iter((0..400).map(|_| Api::new(&replica.client.addr())).map(async |api| {
+        for _ in 0..10_000 {
+            drop(api.get("default", "held").await);
+        }
+    }));
+    // A quota stops the replica in the same way, in the middle of its queue.
+    eventually(async || {
+        for _ in 0..3 {
+            replica.signal(Signal::STOP)?;
+            sleep(Duration::from_millis(600)).await;
+            replica.signal(Signal::CONT)?;
+            sleep(Duration::from_millis(1)).await;
+        }
+        ensure!(is_overloaded().await?, "the replica does not say that it is overloaded");
+        ensure!(prometheus.alerts().await?.contains("Overloaded"), "there is no alert");
+        Ok(())
+    })
+    .await?;
+    drop(readers);
+    eventually(async || {
+        ensure!(!is_overloaded().await?, "the replica still says that it is overloaded");
+        Ok(())
     })
     .await?;
     cluster.passed()

@@ -1,8 +1,11 @@
 //! Decides how long an attempt waits for its first response. See docs/contributing/sdk-rules.md.
 
-use std::time::Duration;
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
-/// The number of silent attempts of a call after which the cluster is slow, rather than one replica dead.
+/// The number of silent attempts in a row after which the cluster is slow, rather than one replica dead.
 const SILENCES_OF_SLOW_CLUSTER: u32 = 3;
 /// The longest time to the first response of a stream that counts as quick.
 const QUICK_RESPONSE: Duration = Duration::from_millis(500);
@@ -17,12 +20,37 @@ pub(super) fn release_hedges(limit: Duration, must_search: bool) -> Vec<Duration
     (1..=SHORT_ATTEMPTS).map(|number| SHORT_TIMEOUT * number).filter(|delay| must_search && *delay < limit).collect()
 }
 
+/// The number of a client's attempts in a row that got no response, and the time at which the last of them ended.
+#[derive(Debug, Default)]
+pub(crate) struct Silences(Mutex<(u32, Duration)>);
+
+impl Silences {
+    fn lock(&self) -> MutexGuard<'_, (u32, Duration)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts an attempt. Those that overlap count once, because one frozen replica explains them all.
+    pub(super) fn add(&self, sent: Duration, now: Duration) {
+        let (count, last) = &mut *self.lock();
+        if sent >= *last {
+            (*count, *last) = (count.saturating_add(1), now);
+        }
+    }
+
+    pub(super) fn reset(&self) {
+        self.lock().0 = 0;
+    }
+
+    pub(super) fn is_cluster_slow(&self) -> bool {
+        self.lock().0 >= SILENCES_OF_SLOW_CLUSTER
+    }
+}
+
 /// What the earlier attempts of one call say about the next.
 #[derive(Debug, Default)]
 pub(super) struct Patience {
     was_quick: bool,
     short_attempts: u32,
-    silences: u32,
 }
 
 impl Patience {
@@ -56,11 +84,9 @@ impl Patience {
         self.short_attempts = SHORT_ATTEMPTS;
     }
 
-    /// Notes an attempt that has failed before any response. Tells whether the cluster has turned out to be slow.
-    pub(super) fn failed(&mut self, was_silent: bool) -> bool {
+    /// Notes an attempt that has failed before any response.
+    pub(super) const fn failed(&mut self) {
         self.short_attempts = self.short_attempts.saturating_sub(1);
-        self.silences = self.silences.saturating_add(was_silent.into());
-        self.silences >= SILENCES_OF_SLOW_CLUSTER
     }
 }
 
@@ -72,12 +98,15 @@ mod tests {
     fn timeouts(latency_ms: u64, endpoints: usize) -> [u64; 10] {
         let configured = Duration::from_secs(3);
         let mut patience = Patience::default();
-        let mut is_slow = false;
+        let (silences, mut now) = (Silences::default(), Duration::ZERO);
         patience.responded(Duration::from_millis(latency_ms));
         patience.stream_broke(endpoints);
         [(); 10].map(|()| {
-            let timeout = patience.timeout(configured, is_slow);
-            is_slow = patience.failed(timeout >= configured);
+            let timeout = patience.timeout(configured, silences.is_cluster_slow());
+            patience.failed();
+            now += timeout;
+            // Another call is silent at the same time.
+            (0..2).filter(|_| timeout >= configured).for_each(|_| silences.add(now - timeout, now));
             timeout.as_secs()
         })
     }
