@@ -16,7 +16,7 @@ const (
 	// maxWait is the longest wait of one request. Longer waits are made of several.
 	maxWait = 24 * time.Hour
 	// maxQueueSilence is more than two of the intervals at which a replica repeats the position.
-	maxQueueSilence = 5 * time.Second
+	maxQueueSilence = 4500 * time.Millisecond
 )
 
 // LeaseOptions has the settings of a hold. Its zero value is valid.
@@ -168,7 +168,8 @@ func (c *Client) request(
 	ctx context.Context, name, id string, o wish, wait bool, releases *sync.WaitGroup,
 ) (lease *Lease, err error) {
 	sent, attemptSent, position, answer := now(), now(), 0, &message{}
-	body, stream := o.body(id), &call{maxSilence: maxQueueSilence, onFailure: o.onFailure}
+	body := o.body(id)
+	stream := &call{path: o.path(c, name) + "/acquire", body: body, onFailure: o.onFailure}
 	if o.retention != 0 {
 		body["retention"] = seconds(o.retention).String()
 	}
@@ -176,12 +177,9 @@ func (c *Client) request(
 		body["dueTime"] = o.dueTime.Format(time.RFC3339)
 	}
 	if wait {
-		body["waitFor"], stream.retryUntil = seconds(maxWait).String(), sent+maxWait
+		body["waitFor"], stream.retryUntil, stream.maxSilence = seconds(maxWait).String(), sent+maxWait, maxQueueSilence
 	}
-	stream.request = func() (string, object) {
-		attemptSent = now()
-		return o.path(c, name) + "/acquire", body
-	}
+	stream.prepare = func() { attemptSent = now() }
 	stream.read = func(m *message) (bool, *Error) {
 		if cmp.Or(m.Granted, m.Queued, m.Denied, m.Ended) == nil {
 			return false, errorf(OutcomeUnknown, "the response is neither a grant nor a denial")
@@ -267,42 +265,42 @@ func (c *Client) accept(
 
 // claim renews a grant if the cluster demands it, or if little of it is left. It returns nil if the grant is over.
 func (c *Client) claim(ctx context.Context, token uint64, o wish, sent time.Duration, due bool) (*hold, error) {
-	terms, duration := o.terms(), o.Duration
+	duration := o.Duration
 	var yieldIn *seconds
 	for deadline := now() + c.transport.timeout; due || now()-sent > duration/2; due = false {
-		var results []renewResult
-		renewal := renewCall([]object{{"token": token}}, &results)
-		request := renewal.request
-		renewal.request = func() (string, object) { sent = now(); return request() }
-		// The grant has taken effect, so no failure of its claim means that nothing was changed.
-		renewal.attemptTimeout, renewal.timeout, renewal.inDoubt = terms.claimTimeout(), deadline-now(), true
-		if renewal.timeout <= 0 {
-			return nil, errorf(OutcomeUnknown, "no replica has confirmed the grant in time: use a longer Duration")
-		}
-		if err := c.transport.run(ctx, renewal); err != nil || results[0].Lost != nil {
+		results, claimed, err := c.transport.claim(ctx, []object{{"token": token}}, o.Duration, deadline)
+		if failure, ok := err.(*Error); ok {
+			// The grant has taken effect, so no failure of its claim means that nothing was changed.
+			return nil, failure.afterDoubt()
+		} else if err != nil || results[0].Lost != nil {
 			return nil, err
 		}
-		duration, yieldIn = time.Duration(results[0].Renewed.Duration), results[0].Renewed.YieldIn
+		sent, duration, yieldIn = claimed, time.Duration(results[0].Renewed.Duration), results[0].Renewed.YieldIn
 	}
-	h := newHold(terms, sent, duration)
+	h := newHold(o.terms(), sent, duration)
 	h.askToYield(sent, yieldIn)
 	return h, nil
 }
 
-// giveUp releases a request id or a token in the background. If that fails, the place or the grant runs out.
-// The channel tells whether the release has barred the request.
-func (c *Client) giveUp(path string, body object, registered *registration, releases *sync.WaitGroup) <-chan bool {
+// withdraw releases a request id or a token. If that fails, the place or the grant runs out.
+func (c *Client) withdraw(path string, body object, registered *registration) (*message, error) {
 	registered.dropAtExpiry()
+	answer, err := c.transport.unary(context.Background(), &call{path: path + "/release", body: body, isRelease: true})
+	if err == nil {
+		registered.drop()
+	}
+	return answer, err
+}
+
+// giveUp withdraws in the background. The channel tells whether the release has barred the request.
+func (c *Client) giveUp(path string, body object, registered *registration, releases *sync.WaitGroup) <-chan bool {
 	barred := make(chan bool, 1)
 	c.tasks.Add(1)
 	releases.Add(1)
 	go func() {
 		defer c.tasks.Done()
 		defer releases.Done()
-		answer, err := c.transport.release(context.Background(), path+"/release", body)
-		if err == nil {
-			registered.drop()
-		}
+		answer, err := c.withdraw(path, body, registered)
 		barred <- err == nil && answer.Outcome == "BARRED"
 	}()
 	return barred

@@ -22,8 +22,9 @@ const (
 // addresses has the last good addresses of a host, the most promising first. One lookup at a time renews them, and no
 // attempt that gives up cancels it, so that a slow name server is still of use.
 type addresses struct {
+	host string
+
 	mutex sync.Mutex
-	host  string
 	known []netip.Addr
 	// failure is the error of the last lookup.
 	failure error
@@ -32,28 +33,21 @@ type addresses struct {
 	done  chan struct{}
 }
 
-// spell sets the ASCII form of an international name, which only net/http can make.
-func (a *addresses) spell(host string) {
-	a.mutex.Lock()
-	defer a.mutex.Unlock()
-	a.host = host
-}
-
 // refresh begins a lookup unless there is a recent one. It returns the signal of its end, and its age.
 func (a *addresses) refresh() (<-chan struct{}, time.Duration) {
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
 	if a.done == nil || isClosed(a.done) && now()-a.begun >= minLookupInterval {
 		a.begun, a.done = now(), make(chan struct{})
-		go a.lookUp(a.host, a.done)
+		go a.lookUp(a.done)
 	}
 	return a.done, now() - a.begun
 }
 
-func (a *addresses) lookUp(host string, done chan<- struct{}) {
+func (a *addresses) lookUp(done chan<- struct{}) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	answer, err := net.DefaultResolver.LookupIPAddr(ctx, host)
+	answer, err := net.DefaultResolver.LookupIPAddr(ctx, a.host)
 	var found []netip.Addr
 	for _, each := range answer {
 		address, _ := netip.AddrFromSlice(each.IP)
@@ -74,15 +68,11 @@ func (a *addresses) lookUp(host string, done chan<- struct{}) {
 // get returns the addresses for a new connection, whose call has this much time left.
 func (a *addresses) get(ctx context.Context, left time.Duration) ([]netip.Addr, error) {
 	done, age := a.refresh()
+	patience := noTime
 	if a.count() > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, min(lookupPatience, maxBackoff(left))-age)
-		defer cancel()
+		patience = min(lookupPatience, lookupWait(left)) - age
 	}
-	select {
-	case <-done:
-	case <-ctx.Done():
-	}
+	await(ctx, done, patience)
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
 	if len(a.known) > 0 {
@@ -99,23 +89,14 @@ func (a *addresses) list() []netip.Addr {
 	return slices.Clone(a.known)
 }
 
-func (a *addresses) count() int {
-	a.mutex.Lock()
-	defer a.mutex.Unlock()
-	return len(a.known)
-}
+func (a *addresses) count() int { return len(a.list()) }
 
 // avoid prefers all other addresses to this one.
 func (a *addresses) avoid(address netip.Addr) {
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
-	moveToEnd(a.known, address)
-}
-
-func moveToEnd[T comparable](list []T, item T) {
-	if at := slices.Index(list, item); at >= 0 {
-		copy(list[at:], list[at+1:])
-		list[len(list)-1] = item
+	if at := slices.Index(a.known, address); at >= 0 {
+		a.known = append(slices.Delete(a.known, at, at+1), address)
 	}
 }
 

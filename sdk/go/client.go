@@ -7,21 +7,28 @@ package tenure
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"maps"
 	"net/url"
 	"os"
 	"slices"
 	"sync"
+	"time"
 )
 
-const maxListRestarts = 3
+const (
+	maxListRestarts = 3
+	// maxWriteTime is the longest time for which a write is retried. The cluster remembers its request id for 5 minutes.
+	maxWriteTime = 4 * time.Minute
+)
 
 // Client reaches one namespace of a cluster.
 type Client struct {
 	transport *transport
 	keeper    *keeper
-	abandoned abandoned
+	// abandoned is held while the release of an abandoned lease is repeated.
+	abandoned sync.Mutex
 	// guard is nil unless TENURE_GUARD is set.
 	guard     *guardConn
 	namespace string
@@ -30,7 +37,7 @@ type Client struct {
 	// mutex orders the beginning of a task and the end of open.
 	mutex sync.Mutex
 	open  context.Context
-	close context.CancelFunc
+	close context.CancelCauseFunc
 	// tasks counts acquires and releases.
 	tasks sync.WaitGroup
 	// groups has those that are not closed. The mutex guards it.
@@ -57,14 +64,12 @@ func NewWithCredentials(config Config, credentials Credentials) (*Client, error)
 		c.guard = guardAt(os.Getenv("TENURE_GUARD"))
 	}
 	c.groups, c.works = map[*ShardGroup]bool{}, map[*leaseWork]bool{}
-	c.open, c.close = context.WithCancel(context.Background())
-	c.abandoned.open = c.open
+	c.open, c.close = context.WithCancelCause(context.Background())
 	c.openReports = make(chan struct{}, maxOpenReports)
-	if !config.NoStandbyConnection {
-		t.standby = &standby{transport: t, open: c.open}
-	}
+	t.standby.transport, t.standby.isOff = t, config.NoStandbyConnection
+	context.AfterFunc(c.open, t.standby.close)
 	if config.Discovery {
-		t.discovery = &discovery{transport: t, open: c.open, given: t.list()}
+		t.discovery = &discovery{transport: t, open: c.open, given: t.list(), last: now() - discoveryInterval}
 	}
 	return c, nil
 }
@@ -78,7 +83,7 @@ func NewWithCredentials(config Config, credentials Credentials) (*Client, error)
 func (c *Client) Close() (err error) {
 	defer c.transport.pool.close()
 	c.mutex.Lock()
-	c.close()
+	c.close(ErrClosed)
 	groups := slices.Collect(maps.Keys(c.groups))
 	works := slices.Collect(maps.Keys(c.works))
 	c.mutex.Unlock()
@@ -104,7 +109,7 @@ func (c *Client) Close() (err error) {
 
 // Get shows a lease. It fails with the reason LEASE_NOT_FOUND if there is none.
 func (c *Client) Get(ctx context.Context, name string) (LeaseInfo, error) {
-	answer, err := c.transport.unary(ctx, c.path(name), nil)
+	answer, err := c.transport.unary(ctx, &call{path: c.path(name)})
 	if err != nil {
 		return LeaseInfo{}, err
 	}
@@ -129,7 +134,7 @@ func (c *Client) List(ctx context.Context, options ListOptions) (leases []LeaseI
 		query["subleasesOf"] = options.SubleasesOf
 	}
 	for restarts := 0; ; {
-		page, err := c.transport.unary(ctx, c.queryPath("leases", options.AllNamespaces, query), nil)
+		page, err := c.transport.unary(ctx, &call{path: c.queryPath("leases", options.AllNamespaces, query)})
 		// Only the replica that served the first page has the others.
 		if details(err).Reason == "PAGE_TOKEN_EXPIRED" && restarts < maxListRestarts {
 			leases, query["pageToken"], restarts = nil, "", restarts+1
@@ -153,15 +158,21 @@ func (c *Client) Revoke(ctx context.Context, name string, token uint64) (bool, e
 	if token == 0 {
 		return false, errorf(Misuse, "token must be the fencing token to revoke: Get shows it")
 	}
-	answer, err := c.transport.write(ctx, c.path(name)+"/revoke", object{"token": token})
+	answer, err := c.write(ctx, c.path(name)+"/revoke", object{"token": token})
 	return err == nil && answer.RevokedToken != 0, err
 }
 
 // RevokeDeadHolder is like [Client.Revoke], but frees the lease at once. If the holder is alive after all, the lease
 // has two holders. The token may be 0 for any holder, which also frees a lease that was deleted or is quarantined.
 func (c *Client) RevokeDeadHolder(ctx context.Context, name string, token uint64) (bool, error) {
-	answer, err := c.transport.write(ctx, c.path(name)+"/revoke", object{"token": token, "holderIsDead": true})
+	answer, err := c.write(ctx, c.path(name)+"/revoke", object{"token": token, "holderIsDead": true})
 	return err == nil && answer.RevokedToken != 0, err
+}
+
+// write adds a new request id to the body, so that a retry or a proxy's copy changes nothing.
+func (c *Client) write(ctx context.Context, path string, body object) (*message, error) {
+	body["requestId"] = rand.Text()
+	return c.transport.unary(ctx, &call{path: path, body: body, timeout: min(c.transport.timeout, maxWriteTime)})
 }
 
 func namespacePath(namespace string) string { return "/v1/namespaces/" + url.PathEscape(namespace) }
@@ -181,11 +192,9 @@ func (c *Client) queryPath(route string, allNamespaces bool, fields object) stri
 	return prefix + "/" + route + "?" + query.Encode()
 }
 
-// whileOpen returns a context that also ends when the client is closed.
+// whileOpen returns a context that also ends when the client is closed, with the cause ErrClosed.
 func (c *Client) whileOpen(ctx context.Context) (context.Context, func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(c.open, func() { cancel(ErrClosed) })
-	return ctx, func() { stop(); cancel(nil) }
+	return endingWith(ctx, c.open)
 }
 
 // beginTask counts a task for which Close waits, unless the client is closed.

@@ -10,8 +10,8 @@ import (
 
 // Config has the settings of a client. Its zero value reaches `tenured dev`.
 type Config struct {
-	// URLs are the HTTP addresses of the replicas. The default is TENURE_URLS, separated by commas. The first is asked
-	// first, and clients then spread over the nearest replicas. A host name stands for all its addresses.
+	// URLs are the HTTP addresses of the replicas. The default is TENURE_URLS, separated by commas. Their order does
+	// not matter: clients spread over the nearest replicas. A host name stands for all its addresses.
 	URLs []string
 	// Discovery lets the client also use the replicas that the cluster advertises.
 	Discovery bool
@@ -47,12 +47,8 @@ func (c Config) transport(credentials Credentials) (*transport, error) {
 	t := &transport{
 		timeout:  cmp.Or(c.Timeout, 10*time.Second),
 		warnings: warnings{logger: c.Logger, last: map[string]time.Duration{}},
-		files:    tlsFiles{ca: c.CAFile, cert: c.CertFile, key: c.KeyFile},
 	}
-	if err := credentials.configure(&t.files); err != nil {
-		return nil, err
-	}
-	if t.files.cert == "" && t.files.key != "" {
+	if credentials.configure(&t.files, c); c.CertFile == "" && c.KeyFile != "" {
 		return nil, errorf(Misuse, "KeyFile needs its certificate: set CertFile or TENURE_CERT")
 	} else if _, err := t.files.load(); err != nil {
 		return nil, errorf(Misuse, "%w", err)
@@ -63,20 +59,20 @@ func (c Config) transport(credentials Credentials) (*transport, error) {
 	} else if c.BearerToken != "" {
 		t.token = func(context.Context) (string, error) { return c.BearerToken, nil }
 	} else if c.TokenFile != "" {
-		file := &tokenFile{path: c.TokenFile, warnings: &t.warnings}
-		t.token = func(context.Context) (string, error) { return file.read() }
-		if _, err := file.read(); err != nil {
+		t.token = tokenFile(c.TokenFile, &t.warnings)
+		if _, err := t.token(context.Background()); err != nil {
 			return nil, errorf(Misuse, "%w", err)
 		}
 	}
-	urls, err := c.urls(t.token != nil || t.files.ca != "" || t.files.cert != "" || credentials.hasTLS(), &t.warnings)
+	hasCredentials := t.token != nil || t.files.ca.isSet() || t.files.cert.isSet() || t.files.given != nil
+	urls, err := c.urls(hasCredentials, &t.warnings)
 	if err != nil {
 		return nil, err
 	}
 	for _, address := range urls {
-		t.endpoints = append(t.endpoints, t.newEndpoint(address))
+		t.endpoints = append(t.endpoints, newEndpoint(address))
 	}
-	slices.SortFunc(t.endpoints[1:], byRank)
+	slices.SortFunc(t.endpoints, byRank)
 	t.pool.current = t.current
 	t.searchDue = now() + firstSearch.pick()
 	return t, nil

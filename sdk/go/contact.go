@@ -121,29 +121,38 @@ func (e *Election) ObserveStates(ctx context.Context) iter.Seq2[LeaderState, err
 			yield(LeaderState{}, errorf(Misuse, "the name of an election must not be empty"))
 			return
 		}
-		last, hasYielded, contact := LeaderState{}, false, newContact(now())
-		for {
-			hasBegun := false
-			for state, err := range e.client.watchStates(ctx, WatchOptions{Name: e.name, SendInitial: true}, contact) {
-				if details(err).Status == "OUT_OF_RANGE" && ctx.Err() == nil {
-					break
-				} else if err != nil {
-					yield(LeaderState{}, err)
-					return
-				}
-				next := LeaderState{last.Leader, state.Current}
-				if !hasBegun && state.Revision > 0 {
-					hasBegun, next.Leader = true, Leader{}
-				}
-				for _, event := range state.Events {
-					next.Leader = leaderAfter(event)
-				}
-				isSame := last.Current == next.Current && last.Token == next.Token && bytes.Equal(last.Data, next.Data)
-				if !(hasYielded && isSame) && !yield(next, nil) {
-					return
-				}
-				last, hasYielded = next, true
+		last, hasYielded, options := LeaderState{}, false, WatchOptions{Name: e.name, SendInitial: true}
+		err := e.client.follow(ctx, options, func(state wireState, isWhole bool) bool {
+			next := LeaderState{last.Leader, state.Current}
+			if isWhole {
+				next.Leader = Leader{}
 			}
+			for _, event := range state.Events {
+				next.Leader = leaderAfter(event)
+			}
+			isSame := last.Current == next.Current && last.Token == next.Token && bytes.Equal(last.Data, next.Data)
+			isNews := !hasYielded || !isSame
+			last, hasYielded = next, true
+			return !isNews || yield(next, nil)
+		})
+		if err != nil {
+			yield(LeaderState{}, err)
+		}
+	}
+}
+
+// follow reports the states of a watch until report returns false or the watch fails. If changes are forgotten, it
+// begins again. The events of a state that is whole are all leases that exist, which shows what was missed.
+func (c *Client) follow(ctx context.Context, options WatchOptions, report func(_ wireState, isWhole bool) bool) error {
+	for contact := newContact(now()); ; {
+		hasBegun := false
+		for state, err := range c.watchStates(ctx, options, contact) {
+			if details(err).Status == "OUT_OF_RANGE" && ctx.Err() == nil {
+				break
+			} else if err != nil || !report(state, !hasBegun && state.Revision > 0) {
+				return err
+			}
+			hasBegun = hasBegun || state.Revision > 0
 		}
 	}
 }

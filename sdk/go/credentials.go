@@ -2,6 +2,7 @@ package tenure
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -11,18 +12,37 @@ import (
 	"sync/atomic"
 )
 
-// tlsFiles has the files for TLS, which each new connection reads again. A path is empty if there is no such file.
+// pemSource is PEM in a file or in memory. Its zero value is none.
+type pemSource struct {
+	option, path string
+	content      []byte
+}
+
+func (s pemSource) isSet() bool { return s.path != "" || s.content != nil }
+
+func (s pemSource) String() string { return strings.TrimSpace(s.option + " " + s.path) }
+
+func (s pemSource) read() (string, error) {
+	if s.path != "" {
+		return readText(s.option, s.path)
+	}
+	return decode(s.option, s.content)
+}
+
+// tlsFiles has the certificates and the key for TLS. Each new connection reads their files again.
 type tlsFiles struct {
-	ca, cert, key string
-	// given replaces the files, unless it is nil.
+	ca, cert, key pemSource
+	// given replaces them, unless it is nil.
 	given *tls.Config
-	// hasOwnIdentity is set if the certificate may come from memory.
-	hasOwnIdentity bool
 
 	mutex sync.Mutex
 	// The texts are those from which config was made.
 	caText, certText, keyText string
 	config                    tls.Config
+}
+
+func (f *tlsFiles) hasIdentity() bool {
+	return f.cert.isSet() || f.given != nil && (len(f.given.Certificates) > 0 || f.given.GetClientCertificate != nil)
 }
 
 // load returns the settings of a new connection. While a file cannot be used, as in the middle of a renewal, the
@@ -41,48 +61,47 @@ func (f *tlsFiles) load() (*tls.Config, error) {
 }
 
 func (f *tlsFiles) loadAuthorities() error {
-	if f.ca == "" {
+	if !f.ca.isSet() {
 		return nil
 	}
-	text, err := readText("CAFile", f.ca)
+	text, err := f.ca.read()
 	if err != nil || text == f.caText && f.config.RootCAs != nil {
 		return err
 	}
-	bundle, err := wholePEM("CAFile "+f.ca, text)
+	bundle, err := wholePEM(f.ca.String(), text)
 	if err != nil {
 		return err
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(bundle) {
-		return fmt.Errorf("CAFile %s must have certificates in PEM form", f.ca)
+		return fmt.Errorf("%s must have certificates in PEM form; a path belongs in CAFile", f.ca)
 	}
 	f.caText, f.config.RootCAs, f.config.ClientSessionCache = text, pool, nil
 	return nil
 }
 
 func (f *tlsFiles) loadIdentity() error {
-	if f.cert == "" {
+	if !f.cert.isSet() {
 		return nil
 	}
-	keyFile := cmp.Or(f.key, f.cert)
-	cert, err := readText("CertFile", f.cert)
+	cert, err := f.cert.read()
 	if err != nil {
 		return err
 	}
-	key, err := readText("KeyFile", keyFile)
+	key, err := f.key.read()
 	if err != nil || cert == f.certText && key == f.keyText && f.config.GetClientCertificate != nil {
 		return err
 	}
-	certPEM, certErr := wholePEM("CertFile "+f.cert, cert)
-	keyPEM, keyErr := wholePEM("KeyFile "+keyFile, key)
+	certPEM, certErr := wholePEM(f.cert.String(), cert)
+	keyPEM, keyErr := wholePEM(f.key.String(), key)
 	if err := cmp.Or(certErr, keyErr); err != nil {
 		return err
 	}
 	pair, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil && (strings.Contains(key, "BEGIN ENCRYPTED") || strings.Contains(key, "4,ENCRYPTED")) {
-		return fmt.Errorf("the key in %s is encrypted: decrypt it with openssl pkey", keyFile)
+		return fmt.Errorf("the key in %s is encrypted: decrypt it with openssl pkey", f.key)
 	} else if err != nil {
-		return fmt.Errorf("CertFile %s and KeyFile %s must have a certificate and its key: %w", f.cert, keyFile, err)
+		return fmt.Errorf("%s and %s must have a certificate and its unencrypted key: %w", f.cert, f.key, err)
 	}
 	f.config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	// A session keeps the identity with which it began, so the old ones must not be resumed.
@@ -102,21 +121,17 @@ func bearer(token string) (string, *Error) {
 	return "Bearer " + token, nil
 }
 
-// tokenFile remembers its last token, so that a renewal needs no descriptor for it.
-type tokenFile struct {
-	path     string
-	warnings *warnings
-	last     atomic.Pointer[string]
-}
-
-func (f *tokenFile) read() (string, error) {
-	text, err := readText("TokenFile", f.path)
-	last := f.last.Load()
-	if err == nil && strings.TrimSpace(text) != "" {
-		f.last.Store(&text)
-	} else if last != nil {
-		f.warnings.warn("the last token stays in use", cmp.Or(err, fmt.Errorf("TokenFile %s is empty", f.path)))
-		return *last, nil
+// tokenFile returns a source that remembers its last token, so that a renewal needs no descriptor for it.
+func tokenFile(path string, warnings *warnings) func(context.Context) (string, error) {
+	var remembered atomic.Pointer[string]
+	return func(context.Context) (string, error) {
+		text, err := readText("TokenFile", path)
+		if last := remembered.Load(); err == nil && strings.TrimSpace(text) != "" {
+			remembered.Store(&text)
+		} else if last != nil {
+			warnings.warn("the last token stays in use", cmp.Or(err, fmt.Errorf("TokenFile %s is empty", path)))
+			return *last, nil
+		}
+		return text, err
 	}
-	return text, err
 }

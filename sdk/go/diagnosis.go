@@ -6,12 +6,12 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -68,36 +68,20 @@ func explainTLS(err error) error {
 	return err
 }
 
-// checkedConn recognises a server that speaks another protocol or refuses this client, which only its first bytes show.
-type checkedConn struct {
-	net.Conn
-	checked bool
-	// closedAtOnce is set if the server has closed the connection without a byte, as the peer port does.
-	closedAtOnce atomic.Bool
-	closed       atomic.Bool
-}
-
-func (c *checkedConn) Close() error {
-	c.closed.Store(true)
-	return c.Conn.Close()
-}
-
-func (c *checkedConn) Read(buffer []byte) (int, error) {
-	n, err := c.Conn.Read(buffer)
-	if c.checked {
-		return n, err
+// explainFirstByte recognises a server that speaks another protocol or refuses this client.
+func explainFirstByte(first []byte, err error) error {
+	switch {
+	case err == io.EOF:
+		return fmt.Errorf("the connection was closed without a response, "+
+			"so check that the port is listen.kube of a running replica: %w", err)
+	case err != nil:
+		return explainTLS(err)
+	case first[0] == tlsAlert:
+		return &mismatch{needsTLS, nil}
+	case first[0] != 'H':
+		return &mismatch{wrongPort, nil}
 	}
-	switch c.checked = true; {
-	case n == 0 && err == io.EOF:
-		c.closedAtOnce.Store(true)
-	case n == 0:
-		return 0, explainTLS(err)
-	case buffer[0] == tlsAlert:
-		return 0, &mismatch{needsTLS, nil}
-	case buffer[0] != 'H':
-		return 0, &mismatch{wrongPort, nil}
-	}
-	return n, err
+	return nil
 }
 
 // outage has the failures of a call since it last heard a replica.

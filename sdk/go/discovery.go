@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -27,34 +28,30 @@ type discovery struct {
 	// given has the endpoints of the configuration, which always stay.
 	given []*endpoint
 
-	mutex          sync.Mutex
-	running        bool
-	last, interval time.Duration
+	// running is held during a discovery, and guards last, the time at which that began.
+	running sync.Mutex
+	last    time.Duration
+	// isUrgent is set by a failure, which makes the next discovery come soon.
+	isUrgent atomic.Bool
 }
 
 // answered asks a replica that works for the others, if that is due.
 func (d *discovery) answered(source *endpoint) {
-	d.mutex.Lock()
-	defer d.mutex.Unlock()
-	if d.running || d.interval > 0 && now()-d.last < d.interval {
+	if !d.running.TryLock() {
 		return
 	}
-	d.running, d.last, d.interval = true, now(), discoveryInterval
+	if age := now() - d.last; age < minDiscoveryInterval || age < discoveryInterval && !d.isUrgent.Load() {
+		d.running.Unlock()
+		return
+	}
+	d.last = now()
+	d.isUrgent.Store(false)
 	go func() {
+		defer d.running.Unlock()
 		if !d.discover(source) {
-			d.hurry()
+			d.isUrgent.Store(true)
 		}
-		d.mutex.Lock()
-		defer d.mutex.Unlock()
-		d.running = false
 	}()
-}
-
-// hurry makes the next discovery come soon.
-func (d *discovery) hurry() {
-	d.mutex.Lock()
-	defer d.mutex.Unlock()
-	d.interval = min(d.interval, minDiscoveryInterval)
 }
 
 // discover tells whether the source has named any replica.
@@ -80,7 +77,7 @@ func (d *discovery) discover(source *endpoint) bool {
 		go func() {
 			defer probes.Done()
 			// Behind NAT an advertised address may lead nowhere, or to another cluster.
-			e := t.newEndpoint(address)
+			e := newEndpoint(address)
 			if its := d.identities(e); its != nil && its.Header.ClusterID == answer.Header.ClusterID {
 				t.add(e)
 			}
@@ -105,15 +102,11 @@ func advertisedURLs(answer *message, secure bool) map[string]url.URL {
 }
 
 // identities returns the leases of the replicas, or nil after a failure.
-func (d *discovery) identities(e *endpoint) (answer *message) {
-	list := &call{
-		request: func() (string, object) { return identitiesPath, nil },
-		read:    func(m *message) (bool, *Error) { answer = m; return true, nil },
-		// A holder needs no second connection for this.
-		mayTakeReserved: true,
+func (d *discovery) identities(e *endpoint) *message {
+	// A holder needs no second connection for this.
+	list := &call{path: identitiesPath, mayTakeReserved: true}
+	if d.transport.probe(d.open, e, list, attemptTimeout) != nil {
+		return nil
 	}
-	used := &route{}
-	d.transport.exchange(d.open, e, used, list, attemptTimeout)
-	d.transport.pool.put(used)
-	return answer
+	return list.answer
 }

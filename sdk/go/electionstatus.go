@@ -139,9 +139,6 @@ func (t *tracker) isWorking() bool { return t.work != nil && !isClosed(t.work.st
 func (t *tracker) awaitStuckWork(ctx context.Context) {
 	var work *leaseWork
 	if t.update(func() { work = t.work }); work != nil {
-		select {
-		case <-work.stopped:
-		case <-ctx.Done():
-		}
+		await(ctx, work.stopped, noTime)
 	}
 }

@@ -49,15 +49,20 @@ func (e *Error) Unwrap() error { return e.cause }
 
 func (e *Error) temporary() bool { return e.Kind == NotApplied || e.Kind == OutcomeUnknown }
 
+func (e Error) as(kind Kind) *Error {
+	e.Kind = kind
+	return &e
+}
+
 // afterDoubt returns what the final error of a write means after an attempt whose outcome is unknown.
 func (e *Error) afterDoubt() *Error {
 	if e.Kind != Refused || e.Reason == "HOLD_ENDED" {
 		return e
 	}
-	unknown := *e
-	unknown.Kind, unknown.rejection = OutcomeUnknown, e
+	unknown := e.as(OutcomeUnknown)
+	unknown.rejection = e
 	unknown.Message = "an earlier attempt may take effect, although the last one was rejected: " + e.Message
-	return &unknown
+	return unknown
 }
 
 // HeldError says that somebody else holds the lease.
@@ -117,32 +122,31 @@ func replicaError(status, reason, message string, retryAfter time.Duration) *Err
 	return &Error{Kind: kind, Reason: reason, Status: status, Message: message, RetryAfter: retryAfter}
 }
 
-// parseError reads an error answer. One without an ErrorInfo of Tenure comes from a proxy, and proves nothing.
-func parseError(httpStatus int, body []byte) *Error {
+// parseError reads the error of a response. One without an ErrorInfo of Tenure comes from a proxy, and proves nothing.
+// Once a replica has served the client, a missing route is no sign of a wrong port: a restarted proxy may lack it.
+func parseError(httpStatus int, body []byte, wasServed bool) *Error {
 	var answer struct {
-		Error struct {
-			Status, Message string
-			Details         []struct {
-				Domain, Reason string
-				RetryDelay     seconds
-				Metadata       struct{ Reason string }
-			}
+		Status, Message string
+		Details         []struct {
+			Domain, Reason string
+			RetryDelay     seconds
+			Metadata       struct{ Reason string }
 		}
 	}
 	err := json.Unmarshal(body, &answer)
 	reason, endReason, retryAfter := "", "", time.Duration(0)
-	for _, detail := range answer.Error.Details {
+	for _, detail := range answer.Details {
 		if detail.Domain == "tenure.dev" {
 			reason, endReason = detail.Reason, detail.Metadata.Reason
 		}
 		retryAfter = max(retryAfter, time.Duration(detail.RetryDelay))
 	}
-	if reason == "" && (httpStatus == http.StatusNotFound || httpStatus == http.StatusMethodNotAllowed) {
+	if reason == "" && !wasServed && (httpStatus == http.StatusNotFound || httpStatus == http.StatusMethodNotAllowed) {
 		return errorf(OutcomeUnknown, "%w (HTTP status %d)", &mismatch{wrongPort, nil}, httpStatus)
 	} else if err != nil || reason == "" {
 		return errorf(OutcomeUnknown, "the response with HTTP status %d is not from a replica", httpStatus)
 	}
-	failure := replicaError(answer.Error.Status, reason, answer.Error.Message, retryAfter)
+	failure := replicaError(answer.Status, reason, answer.Message, retryAfter)
 	failure.endReason = endReason
 	return failure
 }

@@ -185,22 +185,19 @@ func (g *ShardGroup) run() {
 // claim renews offers in one message. An offer that is not known to be renewed makes a hold that is over at once, so
 // that it is released like any other shard that the program has not taken.
 func (g *ShardGroup) claim(batch []offer) {
-	o, items, results := g.place.options, make([]object, len(batch)), make([]renewResult, len(batch))
+	t, o, items := g.client.transport, g.place.options, make([]object, len(batch))
 	for i, each := range batch {
 		items[i] = object{"token": each.token}
 	}
-	terms, sent, renewal := newTerms(o.Duration, o.StopBefore), now(), renewCall(items, &results)
-	request := renewal.request
-	renewal.request = func() (string, object) { sent = now(); return request() }
-	renewal.attemptTimeout = terms.claimTimeout()
-	if err := g.client.transport.run(g.active, renewal); details(err).temporary() {
-		g.client.transport.warnings.warn("a worker cannot claim its shards, so they are granted again", err)
+	results, sent, err := t.claim(g.active, items, o.Duration, now()+t.timeout)
+	if details(err).temporary() {
+		t.warnings.warn("a worker cannot claim its shards, so they are granted again", err)
 	} else if err != nil {
 		g.stop(err)
 	}
 	for i, each := range batch {
 		renewed := cmp.Or(results[i].Renewed, &renewedHold{})
-		h := newHold(terms, sent, time.Duration(renewed.Duration))
+		h := newHold(newTerms(o.Duration, o.StopBefore), sent, time.Duration(renewed.Duration))
 		h.askToYield(sent, renewed.YieldIn)
 		shard := g.client.newLease(g.place.name, o.Holder, each.token, &each.number, h)
 		if results[i].Renewed == nil {

@@ -57,10 +57,7 @@ func (m *healthMonitor) await(ctx context.Context) healthyPeriod {
 		if period := m.current(); period.standby.Err() == nil || ctx.Err() != nil {
 			return period
 		}
-		select {
-		case <-m.passed:
-		case <-ctx.Done():
-		}
+		await(ctx, m.passed, noTime)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
@@ -20,7 +21,6 @@ const NodesNamespace = "nodes"
 const (
 	defaultHeartbeatDuration = 40 * time.Second
 	heartbeatJitter          = 0.04
-	maxHeartbeatRetryDelay   = time.Second
 )
 
 // errKeepLease is the cause with which a heartbeat stops without a release.
@@ -151,10 +151,7 @@ func (h *Heartbeat) Statuses(ctx context.Context) iter.Seq[HeartbeatStatus] {
 				return
 			}
 			last = status
-			select {
-			case <-changed:
-			case <-ctx.Done():
-			}
+			await(ctx, changed, noTime)
 		}
 	}
 }
@@ -197,7 +194,7 @@ func (h *Heartbeat) run(ctx context.Context, request wish) error {
 	// unreported is the previous lease, if it was given up for lack of a renewal.
 	var unreported *Lease
 	for {
-		lease, err := h.acquire(ctx, request)
+		lease, err := h.acquire(ctx, request, unreported != nil)
 		if lease == nil {
 			if err != nil {
 				h.client.transport.warnings.log(slog.LevelError, "a heartbeat has stopped", "node", h.node, "cause", err)
@@ -250,14 +247,18 @@ func (h *Heartbeat) leave(ctx context.Context, lease *Lease) error {
 }
 
 // acquire retries every error but Misuse. It returns neither a lease nor an error if the heartbeat is stopped.
-func (h *Heartbeat) acquire(ctx context.Context, request wish) (*Lease, error) {
+// It pauses first if the lease was not renewed in time, because many nodes may then come back together.
+func (h *Heartbeat) acquire(ctx context.Context, request wish, pausesFirst bool) (*Lease, error) {
 	ctx, cancel := h.client.whileOpen(ctx)
 	defer cancel()
 	request.onQueued = func(info LeaseInfo) {
 		h.set(HeartbeatStatus{State: HeartbeatWaiting, Holder: info.Holder}, nil)
 	}
 	var releases sync.WaitGroup
-	for ctx.Err() == nil {
+	if pausesFirst {
+		sleep(ctx, rejoinDelay(request.Duration, 0, rand.Float64()))
+	}
+	for failures := 1; ctx.Err() == nil; failures++ {
 		lease, err := h.client.acquire(ctx, h.node, request, true, &releases)
 		if err == nil || details(err).Kind == Misuse {
 			return lease, err
@@ -266,7 +267,7 @@ func (h *Heartbeat) acquire(ctx context.Context, request wish) (*Lease, error) {
 		}
 		h.set(HeartbeatStatus{State: HeartbeatWaiting, Err: err}, nil)
 		h.client.transport.warnings.warn("a heartbeat cannot acquire its lease, and keeps trying", err)
-		sleep(ctx, min(maxHeartbeatRetryDelay, request.Duration/10))
+		sleep(ctx, rejoinDelay(request.Duration, failures, rand.Float64()))
 	}
 	awaitWithdrawal(&releases)
 	return nil, nil

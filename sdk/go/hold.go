@@ -3,22 +3,19 @@ package tenure
 import (
 	"cmp"
 	"context"
-	"math"
+	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
 // unanswered is the due time of a hold whose renewal is on its way.
-const unanswered = time.Duration(math.MaxInt64)
+const unanswered = noTime
 
 const (
 	// claimTime is the time for which a grant from the queue lasts without a renewal.
 	claimTime = 2 * time.Second
 	// claimDelay keeps the first renewal out of the way of the release of a short hold.
 	claimDelay = 50 * time.Millisecond
-	// maxClaimTimeout lets three replicas be asked within claimTime.
-	maxClaimTimeout = 600 * time.Millisecond
 )
 
 // safeDuration returns the part of a duration that a holder may count on, although clocks run at different rates.
@@ -28,16 +25,18 @@ func safeDuration(duration time.Duration) time.Duration {
 
 type terms struct {
 	stopBefore, renewEvery time.Duration
-	// jitter is the time by which a renewal may be earlier or later than renewEvery.
-	jitter time.Duration
+	// jitter is the share of renewEvery by which a renewal may be earlier or later.
+	jitter float64
 }
 
 func newTerms(duration, stopBefore time.Duration) terms {
 	return terms{stopBefore: cmp.Or(stopBefore, duration/3), renewEvery: duration * 2 / 15}
 }
 
-// claimTimeout returns the time that one replica has for a claim, so that another can be asked before the grant ends.
-func (t terms) claimTimeout() time.Duration { return min(t.renewEvery/2, maxClaimTimeout) }
+// interval returns the time from one renewal to the next, after a grant of this duration.
+func (t terms) interval(granted time.Duration) time.Duration {
+	return renewalDelay(t.renewEvery, granted, t.jitter, rand.Float64())
+}
 
 // hold is the deadline of one grant. Its times are readings of the clock, and its end is final.
 type hold struct {
@@ -48,10 +47,8 @@ type hold struct {
 	wanted   context.Context
 	unwanted context.CancelCauseFunc
 	yielded  chan struct{}
-	// due is the time of the next renewal. The mutex of the keeper guards it.
-	due time.Duration
-	// pool reserves a connection for the hold. It is nil before the hold is kept, and after its end.
-	pool atomic.Pointer[pool]
+	// due is the time of the next renewal, and granted the duration of the last. The mutex of the keeper guards them.
+	due, granted time.Duration
 	// registration is nil without a guard, and for a shard, which the registration of its worker covers.
 	registration *registration
 
@@ -66,7 +63,8 @@ type hold struct {
 }
 
 func newHold(terms terms, sent, duration time.Duration) *hold {
-	h := &hold{terms: terms, deadline: sent + safeDuration(duration), due: sent + terms.interval()}
+	h := &hold{terms: terms, deadline: sent + safeDuration(duration), granted: duration}
+	h.due = sent + terms.interval(duration)
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
 	h.wanted, h.unwanted = context.WithCancelCause(h.ctx)
 	h.yielded = make(chan struct{})
@@ -132,9 +130,6 @@ func (h *hold) end(reason string) {
 }
 
 func (h *hold) finish(loss *LostError) {
-	if pool := h.pool.Swap(nil); pool != nil {
-		pool.holds.Add(-1)
-	}
 	h.cancel(loss)
 	h.registration.dropAtExpiry()
 }

@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"math/rand/v2"
@@ -47,8 +48,10 @@ func (t *transport) search(order []*endpoint) {
 	times := map[*endpoint]time.Duration{}
 	home := nearest(order, times)
 	for ; home != nil && home != t.current(); home = nearest(order, times) {
-		probe := &route{}
-		if t.answers(home, probe) {
+		// The kernel of a frozen replica still accepts connections, so only a response shows that it serves calls.
+		probe := &route{endpoint: home}
+		_, failure := t.exchange(context.Background(), probe, &call{path: probePath}, probeTimeout)
+		if failure == nil || failure.Reason == "LEASE_NOT_FOUND" {
 			// The pool keeps the connection only once the client has moved.
 			defer t.pool.put(probe)
 			break
@@ -56,20 +59,17 @@ func (t *transport) search(order []*endpoint) {
 		t.pool.put(probe)
 		times[home] = noTime
 	}
-	t.reorder(func() *endpoint {
+	t.reorder(func() {
 		// A failure during the search is newer than its findings.
 		if t.searchDue != noTime {
-			return t.endpoints[0]
+			return
 		}
 		for _, e := range order {
 			if e.failedAt = 0; times[e] == noTime {
 				t.markFailed(e)
 			}
 		}
-		if home == nil {
-			return t.endpoints[0]
-		}
-		return home
+		t.inUse = cmp.Or(home, t.inUse)
 	})
 }
 
@@ -88,16 +88,6 @@ func nearest(order []*endpoint, times map[*endpoint]time.Duration) *endpoint {
 		return nil
 	}
 	return order[slices.IndexFunc(order, func(e *endpoint) bool { return times[e] <= shortest*3/2+nearEnough })]
-}
-
-// answers tells whether a replica serves calls. The kernel of a frozen one still accepts connections.
-func (t *transport) answers(e *endpoint, used *route) bool {
-	read := &call{
-		request: func() (string, object) { return probePath, nil },
-		read:    func(*message) (bool, *Error) { return true, nil },
-	}
-	_, failure := t.exchange(context.Background(), e, used, read, probeTimeout)
-	return failure == nil || failure.Reason == "LEASE_NOT_FOUND"
 }
 
 func (e *endpoint) timeToConnect() time.Duration {

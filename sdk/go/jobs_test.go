@@ -4,30 +4,42 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"net/url"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 )
 
-func countDials(client *Client) *atomic.Int64 {
-	dials := new(atomic.Int64)
-	for _, e := range client.transport.list() {
-		dial := e.http.DialContext
-		e.http.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
-			dials.Add(1)
-			return dial(ctx, network, address)
-		}
+// countDials returns a client whose connections pass a relay, which counts them.
+func countDials(t *testing.T) (*Client, *atomic.Int64) {
+	needReplicas(t)
+	dials, listener := new(atomic.Int64), must(net.Listen("tcp", "127.0.0.1:0"))
+	t.Cleanup(func() { listener.Close() })
+	replica := must(url.Parse(strings.Split(os.Getenv("TENURE_URLS"), ",")[0])).Host
+	forward := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from)
+		to.Close()
 	}
-	return dials
+	go func() {
+		for near, err := listener.Accept(); err == nil; near, err = listener.Accept() {
+			dials.Add(1)
+			far := must(net.Dial("tcp", replica))
+			go forward(near, far)
+			go forward(far, near)
+		}
+	}()
+	return connect(t, "http://"+listener.Addr().String()), dials
 }
 
 func TestManyShardsShareFewConnections(t *testing.T) {
 	t.Parallel()
 	const count = 600
-	client, ctx, shards := connect(t), t.Context(), map[int]*Lease{}
-	dials := countDials(client)
+	ctx, shards := t.Context(), map[int]*Lease{}
+	client, dials := countDials(t)
 	group := must(client.ShardGroup(ctx, "many", count, long))
 	next := pull(t, group.Shards(ctx))
 	for range count {

@@ -1,8 +1,8 @@
 package tenure
 
 import (
+	"context"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -44,7 +44,7 @@ func (k *keeper) keep(lease *Lease) {
 	defer k.mutex.Unlock()
 	k.holds[lease.hold] = lease
 	k.transport.pool.holds.Add(1)
-	lease.hold.pool.Store(&k.transport.pool)
+	context.AfterFunc(lease.hold.ctx, func() { k.transport.pool.holds.Add(-1) })
 	k.wakeBy(min(lease.hold.due, now()+maxSleep))
 }
 
@@ -78,14 +78,15 @@ func (k *keeper) tick() {
 	defer k.mutex.Unlock()
 	at := now()
 	for _, batch := range batches(slices.Collect(maps.Keys(k.holds)), at) {
-		items := make([]object, len(batch))
+		items, left, interval := make([]object, len(batch)), noTime, noTime
 		for i, h := range batch {
 			h.due, items[i] = unanswered, object{"token": k.holds[h].token}
+			left, interval = min(left, h.remaining(at)), min(interval, h.renewEvery, h.granted/3)
 			h.note(func(f *reportFacts) { f.sent = at })
 		}
-		go k.renew(newRenewal(k.transport, batch, items, at))
+		go k.renew(batch, items, newSchedule(at, left, interval, k.transport.lastLoad()))
 	}
-	k.wakeAt = math.MaxInt64
+	k.wakeAt = noTime
 	var ended []*Lease
 	for h, lease := range k.holds {
 		if left := h.remaining(at); left > 0 {
@@ -101,19 +102,39 @@ func (k *keeper) tick() {
 	}
 }
 
-func (k *keeper) renew(r *renewal) {
-	answered := r.run()
+func (k *keeper) renew(holds []*hold, items []object, s schedule) {
+	r := &renewal{transport: k.transport, items: items, schedule: s}
+	r.end = func() (latest time.Duration) {
+		at := now()
+		for _, h := range holds {
+			if left := h.remaining(at); left > 0 {
+				latest = max(latest, at+left)
+			}
+		}
+		return latest
+	}
+	r.endsAfter = func(failure *Error) bool {
+		for _, h := range holds {
+			h.failed(failure)
+		}
+		return false
+	}
+	answered := r.run(context.Background())
 	if answered == nil {
 		return
 	}
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
-	for i, h := range r.holds {
+	for i, h := range holds {
+		result := answered.answer.Results[i]
 		if lease := k.holds[h]; lease != nil {
-			lease.apply(answered.results[i], answered.sent)
+			lease.apply(result, answered.sent)
 		}
 		h.note(func(f *reportFacts) { f.sent = noTime })
-		h.due = answered.sent + h.interval()
+		if result.Renewed != nil {
+			h.granted = time.Duration(result.Renewed.Duration)
+		}
+		h.due = answered.sent + h.interval(h.granted)
 		k.wakeBy(min(h.due, now()+maxSleep))
 	}
 }

@@ -16,6 +16,10 @@ const (
 	releaseGrace = 3 * time.Second
 	// lostReleaseTimeout is short, because the program waits to be told of the loss.
 	lostReleaseTimeout = time.Second
+	// maxAbandonedTime bounds the repeats of a release. It is far above a usual duration, because holds outlast an
+	// outage of the cluster.
+	maxAbandonedTime   = time.Hour
+	abandonedRetryTime = 250 * time.Millisecond
 )
 
 // Lease is a hold of this process. It is renewed in the background until it is released or lost.
@@ -118,14 +122,14 @@ func (l *Lease) Publish(ctx context.Context, data []byte) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
-	var results []renewResult
 	sent, item := now(), object{"token": l.token, "holderData": base64.StdEncoding.EncodeToString(data)}
 	l.dataSequence++
 	item["dataSequence"] = l.dataSequence
-	if err := l.client.transport.run(ctx, renewCall([]object{item}, &results)); err != nil {
+	answer, err := l.client.transport.unary(ctx, renewCall([]object{item}))
+	if err != nil {
 		return err
 	}
-	l.apply(results[0], sent)
+	l.apply(answer.Results[0], sent)
 	return l.Err()
 }
 
@@ -196,10 +200,7 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 		body["result"] = result
 	}
 	release := &call{
-		request:        func() (string, object) { return l.path + "/release", body },
-		attemptTimeout: perReplica,
-		isRelease:      true,
-		report:         l.reportHeader(),
+		path: l.path + "/release", body: body, attemptTimeout: perReplica, isRelease: true, report: l.reportHeader(),
 	}
 	release.read = func(m *message) (bool, *Error) {
 		l.hold.registration.drop()
@@ -225,9 +226,25 @@ func (l *Lease) sendRelease(ctx context.Context, release *call) error {
 	}
 	err := l.set.release(ctx, l, release)
 	if isUnconfirmed(ctx, err) {
-		l.client.abandoned.add(l)
+		l.abandon()
 	}
 	return err
+}
+
+// abandon repeats a release that no replica has confirmed, so that nobody waits for the hold to run out. A client
+// repeats one release at a time, and nothing waits for that.
+func (l *Lease) abandon() {
+	if l.isAbandoned.Swap(true) {
+		return
+	}
+	c, until := l.client, now()+maxAbandonedTime
+	go func() {
+		c.abandoned.Lock()
+		defer c.abandoned.Unlock()
+		for c.open.Err() == nil && now() < until && details(l.release(c.open, 0, "")).temporary() {
+			sleep(c.open, abandonedRetryTime)
+		}
+	}()
 }
 
 // isUnconfirmed tells whether a call has ended without the word of a replica.
@@ -251,7 +268,7 @@ func (l *Lease) resign(successor string) error {
 	l.end()
 	err := l.release(ctx, 0, successor)
 	if isUnconfirmed(ctx, err) {
-		l.client.abandoned.add(l)
+		l.abandon()
 	}
 	if err != nil {
 		l.log(slog.LevelWarn, releaseFailed, "cause", err)

@@ -118,8 +118,5 @@ func (l *Lease) releaseLost(successor string) {
 			l.log(slog.LevelWarn, releaseFailed, "cause", err)
 		}
 	}()
-	select {
-	case <-done:
-	case <-time.After(lostReleaseTimeout):
-	}
+	await(context.Background(), done, lostReleaseTimeout)
 }

@@ -1,10 +1,10 @@
 package tenure
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"os"
 )
 
@@ -25,8 +25,6 @@ type Credentials struct {
 	// IgnoreEnvironment ignores TENURE_CA, TENURE_CERT, TENURE_KEY, TENURE_TOKEN_FILE and TENURE_GUARD.
 	IgnoreEnvironment bool
 }
-
-func (m Credentials) hasTLS() bool { return m.TLS != nil || m.CA != nil || m.Cert != nil }
 
 func (m Credentials) checkConflicts(c Config) error {
 	hasFiles := c.CAFile != "" || c.CertFile != "" || c.KeyFile != ""
@@ -61,49 +59,22 @@ func (m Credentials) addEnvironment(c Config) Config {
 	return c
 }
 
-// configure adds the certificates to the TLS settings of a new client.
-func (m Credentials) configure(f *tlsFiles) error {
+// configure sets the sources of a new client's certificates.
+func (m Credentials) configure(f *tlsFiles, c Config) {
+	f.ca, f.cert = pemSource{"CAFile", c.CAFile, nil}, pemSource{"CertFile", c.CertFile, nil}
+	f.key = pemSource{"KeyFile", cmp.Or(c.KeyFile, c.CertFile), nil}
 	if m.TLS != nil {
 		f.given = m.TLS.Clone()
 		// The client speaks only HTTP/1.1.
 		f.given.NextProtos = nil
-		f.hasOwnIdentity = len(m.TLS.Certificates) > 0 || m.TLS.GetClientCertificate != nil
 	}
 	if m.CA != nil {
-		bundle, err := pemFromMemory("Credentials.CA", m.CA)
-		if err != nil {
-			return errorf(Misuse, "%w", err)
-		}
-		f.config.RootCAs = x509.NewCertPool()
-		if !f.config.RootCAs.AppendCertsFromPEM(bundle) {
-			return errorf(Misuse, "Credentials.CA must have certificates in PEM form; for a path, set CAFile")
-		}
+		f.ca = pemSource{"Credentials.CA", "", bytes.Clone(m.CA)}
 	}
 	if m.Cert != nil {
-		cert, certErr := pemFromMemory("Credentials.Cert", m.Cert)
-		key, keyErr := pemFromMemory("Credentials.Key", m.Key)
-		if err := cmp.Or(certErr, keyErr); err != nil {
-			return errorf(Misuse, "%w", err)
-		} else if m.Key == nil {
-			key = cert
+		f.cert = pemSource{"Credentials.Cert", "", bytes.Clone(m.Cert)}
+		if f.key = f.cert; m.Key != nil {
+			f.key = pemSource{"Credentials.Key", "", bytes.Clone(m.Key)}
 		}
-		pair, err := tls.X509KeyPair(cert, key)
-		if err != nil {
-			return errorf(Misuse, "Credentials.Cert and Key must have a certificate and its unencrypted key: %w", err)
-		}
-		f.config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			return &pair, nil
-		}
-		f.hasOwnIdentity = true
 	}
-	return nil
-}
-
-// pemFromMemory accepts PEM in all forms that are accepted in a file.
-func pemFromMemory(option string, content []byte) ([]byte, error) {
-	text, err := decode(option, content)
-	if err != nil {
-		return nil, err
-	}
-	return wholePEM(option, text)
 }

@@ -69,7 +69,7 @@ type NodeChanges struct {
 // Nodes lists the nodes that send heartbeats with [Client.Heartbeat] or `tenure heartbeat`.
 func (c *Client) Nodes(ctx context.Context, options NodesOptions) (view NodesView, err error) {
 	reader, watch := options.watch(c)
-	reader.watch(ctx, watch, nil)(func(update wireUpdate, failure error) bool {
+	reader.watch(ctx, watch, &contact{givesUp: true})(func(update wireUpdate, failure error) bool {
 		if err = failure; err == nil {
 			table := nodeTable{}
 			table.apply(update, true)
@@ -84,54 +84,33 @@ func (c *Client) Nodes(ctx context.Context, options NodesOptions) (view NodesVie
 // changes. It outlasts any outage, and ends with an error only if ctx ends, the client is closed, or the cluster
 // rejects the watch.
 func (c *Client) WatchNodes(ctx context.Context, options NodesOptions) iter.Seq2[NodesView, error] {
-	return func(yield func(NodesView, error) bool) {
-		err := c.followNodes(ctx, options, func(table nodeTable, revision uint64, changes NodeChanges) bool {
-			return yield(NodesView{table.sorted(), revision, changes.Current}, nil)
-		})
-		if err != nil {
-			yield(NodesView{}, err)
-		}
-	}
+	return followNodes(ctx, c, options, func(table nodeTable, revision uint64, changes NodeChanges) NodesView {
+		return NodesView{table.sorted(), revision, changes.Current}
+	})
 }
 
 // WatchNodeChanges is like [Client.WatchNodes], but yields only the changes, which is much cheaper among many nodes.
 // The first changes are all nodes that exist.
 func (c *Client) WatchNodeChanges(ctx context.Context, options NodesOptions) iter.Seq2[NodeChanges, error] {
-	return func(yield func(NodeChanges, error) bool) {
-		err := c.followNodes(ctx, options, func(_ nodeTable, _ uint64, changes NodeChanges) bool {
-			return yield(changes, nil)
-		})
-		if err != nil {
-			yield(NodeChanges{}, err)
-		}
-	}
+	return followNodes(ctx, c, options, func(_ nodeTable, _ uint64, changes NodeChanges) NodeChanges { return changes })
 }
 
-// followNodes reports each change of the nodes or of the contact, until report returns false or the watch fails.
-func (c *Client) followNodes(
-	ctx context.Context, options NodesOptions, report func(table nodeTable, revision uint64, changes NodeChanges) bool,
-) error {
+// followNodes yields a view of each change of the nodes or of the contact.
+func followNodes[T any](
+	ctx context.Context, c *Client, options NodesOptions, view func(nodeTable, uint64, NodeChanges) T,
+) iter.Seq2[T, error] {
 	reader, watch := options.watch(c)
-	table, contact := nodeTable{}, newContact(now())
-	revision, hasReported, wasCurrent := uint64(0), false, false
-	for {
-		hasBegun := false
-		for state, err := range reader.watchStates(ctx, watch, contact) {
-			if details(err).Status == "OUT_OF_RANGE" && ctx.Err() == nil {
-				// The next watch begins with all nodes, which shows the changes that were missed.
-				break
-			} else if err != nil {
-				return err
-			}
-			isWhole := !hasBegun && state.Revision > 0
-			// The revision goes back if the watch has reached an older cluster.
-			hasBegun, revision = hasBegun || isWhole, cmp.Or(state.Revision, revision)
+	return func(yield func(T, error) bool) {
+		table, revision, hasReported, wasCurrent := nodeTable{}, uint64(0), false, false
+		err := reader.follow(ctx, watch, func(state wireState, isWhole bool) bool {
 			changes := NodeChanges{table.apply(state.wireUpdate, isWhole), state.Current}
 			isNews := !hasReported || len(changes.Changes) > 0 || state.Current != wasCurrent
-			if isNews && !report(table, revision, changes) {
-				return nil
-			}
-			hasReported, wasCurrent = true, state.Current
+			// The revision goes back if the watch has reached an older cluster.
+			revision, hasReported, wasCurrent = cmp.Or(state.Revision, revision), true, state.Current
+			return !isNews || yield(view(table, revision, changes), nil)
+		})
+		if err != nil {
+			yield(*new(T), err)
 		}
 	}
 }

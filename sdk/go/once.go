@@ -143,7 +143,7 @@ func (l *Lease) complete(ctx context.Context, result *HoldResult) error {
 		body["next"] = object{"dueTime": nextDue}
 	}
 	// A hold that counts as lost here may still last at the cluster, and then saves a second run.
-	_, err := l.client.transport.unary(ctx, l.client.path(l.name)+"/complete", body)
+	_, err := l.client.transport.unary(ctx, &call{path: l.client.path(l.name) + "/complete", body: body})
 	switch failure := details(err); {
 	case err == nil:
 		l.completed.Store(true)

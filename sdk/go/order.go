@@ -12,52 +12,40 @@ func (t *transport) list() []*endpoint {
 	return slices.Clone(t.endpoints)
 }
 
+// renewalOrder is like list, but begins with the endpoint of the connection that is reserved for renewals.
+func (t *transport) renewalOrder() []*endpoint { return moveToFront(t.list(), t.pool.reserved()) }
+
 func (t *transport) current() *endpoint {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	return t.endpoints[0]
 }
 
-func (t *transport) add(e *endpoint) {
-	t.reorder(func() *endpoint {
-		t.endpoints = append(t.endpoints, e)
-		return t.endpoints[0]
-	})
-}
+func (t *transport) add(e *endpoint) { t.reorder(func() { t.endpoints = append(t.endpoints, e) }) }
 
 func (t *transport) forget(gone func(*endpoint) bool) {
-	t.reorder(func() *endpoint {
-		t.endpoints = slices.DeleteFunc(t.endpoints, gone)
-		return t.endpoints[0]
-	})
+	t.reorder(func() { t.endpoints = slices.DeleteFunc(t.endpoints, gone) })
 }
 
 // avoid prefers all other endpoints to one that has failed.
 func (t *transport) avoid(e *endpoint) {
-	t.reorder(func() *endpoint {
-		t.markFailed(e)
-		if t.endpoints[0] == e {
-			return nil
+	t.reorder(func() {
+		if t.markFailed(e); t.inUse == e {
+			t.inUse = nil
 		}
-		return t.endpoints[0]
 	})
 }
 
 // prefer makes an endpoint the next to be tried. Nil restores the usual order.
-func (t *transport) prefer(e *endpoint) {
-	t.reorder(func() *endpoint {
-		t.preferred = e
-		return t.endpoints[0]
-	})
-}
+func (t *transport) prefer(e *endpoint) { t.reorder(func() { t.preferred = e }) }
 
 // follow goes on with an endpoint that has answered a renewal in place of the current one.
 func (t *transport) follow(e *endpoint) {
-	t.reorder(func() *endpoint {
-		if t.endpoints[0] != e {
-			t.markFailed(t.endpoints[0])
+	t.reorder(func() {
+		if t.inUse != e {
+			t.markFailed(t.inUse)
 		}
-		return e
+		t.inUse = e
 	})
 }
 
@@ -70,20 +58,24 @@ func (t *transport) markFailed(e *endpoint) {
 	t.searchDue = now() + laterSearch.pick()
 }
 
-// reorder makes a change with the mutex. The endpoint that it returns comes first, unless that is nil.
-func (t *transport) reorder(change func() *endpoint) {
-	defer t.pool.tidy()
+// reorder makes a change with the mutex, and then sorts the endpoints.
+func (t *transport) reorder(change func()) {
+	defer t.pool.update(func() {})
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
-	first := change()
+	t.inUse = t.endpoints[0]
+	change()
 	slices.SortFunc(t.endpoints, func(a, b *endpoint) int {
 		return cmp.Or(cmp.Compare(a.failedAt, b.failedAt), byRank(a, b))
 	})
-	for _, e := range []*endpoint{t.preferred, first} {
-		if at := slices.Index(t.endpoints, e); at > 0 {
-			t.endpoints = slices.Insert(slices.Delete(t.endpoints, at, at+1), 0, e)
-		}
+	t.endpoints = moveToFront(moveToFront(t.endpoints, t.preferred), t.inUse)
+}
+
+func moveToFront(endpoints []*endpoint, e *endpoint) []*endpoint {
+	if at := slices.Index(endpoints, e); at > 0 {
+		return slices.Insert(slices.Delete(endpoints, at, at+1), 0, e)
 	}
+	return endpoints
 }
 
 func byRank(a, b *endpoint) int { return cmp.Compare(a.rank, b.rank) }

@@ -17,39 +17,19 @@ const (
 	shortTimeout  = time.Second
 	// New streams begin with short attempts too, for this long after such a break or until a slow response.
 	shortPeriod = 30 * time.Second
-	// Behind one address, a renewal gets more hedges if the previous one was answered within fastRenewal.
-	fastRenewal     = time.Second
-	usualHedges     = 2
-	maxHedges       = 10
-	minHedgeSpacing = 100 * time.Millisecond
 	// The delays that follow from the time that a lease has left stay within these bounds.
 	minUrgentDelay = 10 * time.Millisecond
 	maxUrgentDelay = 250 * time.Millisecond
 )
 
-// maxBackoff returns the longest wait for a retry or for the name server, if a renewal began with this much time left.
-func maxBackoff(left time.Duration) time.Duration {
+// lookupWait returns the longest wait for the name server, if a renewal began with this much time left.
+func lookupWait(left time.Duration) time.Duration {
 	return min(max(left/10, minUrgentDelay), maxUrgentDelay)
 }
 
 // nextAddressDelay returns the time after which the next address of a name is tried beside one that does not respond.
 func nextAddressDelay(left time.Duration) time.Duration {
 	return min(max(left/4, minUrgentDelay), maxUrgentDelay)
-}
-
-// isRenewalSlow tells whether a response time suggests a busy cluster, which dense hedges would only load further.
-func isRenewalSlow(took, interval time.Duration) bool { return took > min(fastRenewal, interval) }
-
-// hedgeDelays returns the times of the hedges of a renewal, counted from its first attempt.
-func hedgeDelays(interval, left time.Duration, isDense bool) (dense []time.Duration) {
-	first := left / 2
-	for delay := first; delay < left && len(dense) < maxHedges; delay += max((left-first)/maxHedges, minHedgeSpacing) {
-		dense = append(dense, delay)
-	}
-	if isDense && len(dense) > usualHedges {
-		return dense
-	}
-	return []time.Duration{first, max(first, interval) * 3 / 2}
 }
 
 // releaseHedges returns the times of the hedges of an attempt to release, counted from that attempt.
@@ -60,16 +40,10 @@ func releaseHedges(timeout time.Duration, isDense bool) (delays []time.Duration)
 	return delays
 }
 
-// isFallbackDue tells whether the only reachable endpoint gets another attempt. The silence is that of its newest one.
-func isFallbackDue(pending int, silence, left time.Duration, wasSlow bool) bool {
-	return (pending <= 1 || !wasSlow && pending <= maxHedges) && silence >= max(left/maxHedges, minHedgeSpacing)
-}
-
 // latency is what a client has recently seen of response times.
 type latency struct {
-	wasRenewalSlow atomic.Bool
-	silences       atomic.Int64
-	shortUntil     atomic.Int64
+	silences   atomic.Int64
+	shortUntil atomic.Int64
 
 	mutex       sync.Mutex
 	lastSilence time.Duration
@@ -88,11 +62,11 @@ func (l *latency) noteSilence(sent, at time.Duration) {
 // pace chooses the timeouts of the attempts of one call. It reads no clock.
 type pace struct {
 	latency *latency
-	// usual is the attempt timeout of the client. A claim has its own, and goes by its own silences.
+	// usual is the attempt timeout of the client. A release that has little time has its own.
 	usual, own time.Duration
 
 	sent, timeout                  time.Duration
-	silences, shortAttempts        int
+	shortAttempts                  int
 	isShort, openedFast, hasWorked bool
 	// wasShed is set if a replica without a quorum has ended the stream, which is then retried beyond its timeout.
 	wasShed bool
@@ -103,21 +77,13 @@ type pace struct {
 // maxMisses is the number of failed attempts after which a shed stream has tried every replica.
 const maxMisses = 8
 
-// openStream prepares the first attempt of a stream.
-func (p *pace) openStream(at time.Duration) {
-	if int64(at) < p.latency.shortUntil.Load() {
-		p.shortAttempts = shortAttempts
-	}
-}
-
 // begin returns the timeout of the next attempt. Each round through the replicas allows more time.
 func (p *pace) begin(at, deadline time.Duration, round int) time.Duration {
 	timeout, left := min(cmp.Or(p.own, p.usual)*time.Duration(round), attemptTimeout), deadline-at
 	if p.isShort = p.shortAttempts > 0; p.isShort {
 		p.shortAttempts--
 		timeout = min(timeout, shortTimeout)
-	} else if p.own == 0 && p.latency.silences.Load() >= silencesUntilSlow ||
-		p.own != 0 && p.silences >= silencesUntilSlow {
+	} else if p.own == 0 && p.latency.silences.Load() >= silencesUntilSlow {
 		timeout = max(timeout, 2*p.usual)
 	}
 	// A stream must outlast the change to slow responses, so its last attempt is not cut short.
@@ -130,7 +96,7 @@ func (p *pace) begin(at, deadline time.Duration, round int) time.Duration {
 
 // answered notes the first message of an attempt, or an error from a replica.
 func (p *pace) answered(at time.Duration) {
-	p.openedFast, p.silences = at-p.sent <= fastOpen, 0
+	p.openedFast = at-p.sent <= fastOpen
 	if at-p.sent > shortTimeout {
 		p.latency.shortUntil.Store(0)
 	}
@@ -159,10 +125,8 @@ func (p *pace) failed(at time.Duration, failure *Error, heard, hasOneAddress boo
 		p.answered(at)
 	case p.isShort:
 		return isSilent && p.hasWorked
-	case isSilent && failure.Kind == OutcomeUnknown:
-		if p.silences++; p.timeout >= p.usual {
-			p.latency.noteSilence(p.sent, at)
-		}
+	case isSilent && failure.Kind == OutcomeUnknown && p.timeout >= p.usual:
+		p.latency.noteSilence(p.sent, at)
 	}
 	return heard
 }

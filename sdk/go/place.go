@@ -50,14 +50,12 @@ func (p *place) follow(ctx context.Context, offers chan<- offer) error {
 
 // listen follows the request to its last message.
 func (p *place) listen(ctx context.Context, offers chan<- offer) (last *message, err error) {
-	stream := &call{maxSilence: maxQueueSilence}
-	stream.request = func() (string, object) {
+	stream := &call{path: p.client.path(p.name) + "/acquire", body: p.options.body(p.id), maxSilence: maxQueueSilence}
+	stream.prepare = func() {
 		if p.options.Reclaim && !p.hasJoined {
 			p.client.keeper.noteReclaim(p.client.path(p.name), p.options.Holder)
 		}
-		body := p.options.body(p.id)
-		body["shards"], body["reclaim"] = p.count, p.options.Reclaim && !p.hasJoined
-		return p.client.path(p.name) + "/acquire", body
+		stream.body["shards"], stream.body["reclaim"] = p.count, p.options.Reclaim && !p.hasJoined
 	}
 	stream.read = func(m *message) (bool, *Error) {
 		p.mayExist = true
@@ -110,11 +108,7 @@ func (p *place) giveUp() error {
 		p.registration.drop()
 		return nil
 	}
-	p.registration.dropAtExpiry()
 	body := object{"holder": p.options.Holder, "requestId": p.id}
-	_, err := p.client.transport.release(context.Background(), p.client.path(p.name)+"/release", body)
-	if err == nil {
-		p.registration.drop()
-	}
+	_, err := p.client.withdraw(p.client.path(p.name), body, p.registration)
 	return err
 }

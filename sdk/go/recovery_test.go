@@ -11,26 +11,10 @@ import (
 	"time"
 )
 
-func TestHedgesAreThoseOfTheVectors(t *testing.T) {
-	for _, c := range cases(t, "recovery.json", "hedges") {
-		var want []time.Duration
-		for _, delay := range objects(c["delays"]) {
-			want = append(want, millis(delay["after_ms"]))
-		}
-		equal(t, hedgeDelays(millis(c["interval_ms"]), millis(c["left_ms"]), c["dense"] == true), want)
-	}
-}
-
 func TestUrgentDelaysAreThoseOfTheVectors(t *testing.T) {
 	for _, c := range cases(t, "recovery.json", "urgency") {
-		equal(t, maxBackoff(millis(c["left_ms"])), millis(c["backoff_ms"]))
+		equal(t, lookupWait(millis(c["left_ms"])), millis(c["backoff_ms"]))
 		equal(t, nextAddressDelay(millis(c["left_ms"])), millis(c["next_address_ms"]))
-	}
-}
-
-func TestSlowRenewalsAreThoseOfTheVectors(t *testing.T) {
-	for _, c := range cases(t, "recovery.json", "slow") {
-		equal(t, isRenewalSlow(millis(c["took_ms"]), millis(c["interval_ms"])), c["slow"] == true)
 	}
 }
 
@@ -41,13 +25,6 @@ func TestReleaseHedgesAreThoseOfTheVectors(t *testing.T) {
 			want = append(want, millis(delay["after_ms"]))
 		}
 		equal(t, releaseHedges(millis(c["timeout_ms"]), c["dense"] == true), want)
-	}
-}
-
-func TestFallbacksAreThoseOfTheVectors(t *testing.T) {
-	for _, c := range cases(t, "recovery.json", "fallbacks") {
-		silence, left := millis(c["silence_ms"]), millis(c["left_ms"])
-		equal(t, isFallbackDue(int(c["pending"].(float64)), silence, left, c["slow"] == true), c["due"] == true)
 	}
 }
 
@@ -128,10 +105,7 @@ func TestAReleaseHedgeBeyondTheLimitIsSkipped(t *testing.T) {
 	defer server.Close()
 	client := must(New(Config{URLs: []string{server.URL}}))
 	defer client.Close()
-	sender, hedge := client.transport, &call{
-		request: func() (string, object) { return "/release", object{} },
-		read:    func(*message) (bool, *Error) { return true, nil },
-	}
+	sender, hedge := client.transport, &call{path: "/release", body: object{}}
 	for _, open := range []int32{32, 31} {
 		sender.openHedges.Store(open)
 		equal(t, sender.sendHedges(t.Context(), sender.endpoints[0], hedge, make([]time.Duration, 6)), open < 32)

@@ -8,63 +8,45 @@ import (
 // maxReleaseHedges limits the concurrent release hedges of a client, because each opens a connection.
 const maxReleaseHedges = 32
 
-// release is like unary, for a release.
-func (t *transport) release(ctx context.Context, path string, body object) (answer *message, err error) {
-	read := func(m *message) (bool, *Error) { answer = m; return true, nil }
-	err = t.run(ctx, &call{request: func() (string, object) { return path, body }, read: read, isRelease: true})
-	return answer, err
-}
-
 // hedgedAttempt is like attempt, but hedges a release behind one address, where each attempt may meet the same frozen
 // replica. The attempt itself keeps its time, so a hedge never makes a release fail on a slow cluster.
-func (t *transport) hedgedAttempt(
-	ctx context.Context, e *endpoint, used *route, c *call, timeout time.Duration,
-) (bool, *Error) {
-	delays := releaseHedges(timeout, c.isRelease && t.hedgesDensely())
+func (t *transport) hedgedAttempt(ctx context.Context, used *route, c *call, timeout time.Duration) (bool, *Error) {
+	delays := releaseHedges(timeout, c.isRelease && len(t.list()) == 1 && t.lastLoad().isLight())
 	if len(delays) == 0 {
-		return t.attempt(ctx, e, used, c, timeout)
+		return t.attempt(ctx, used, c, timeout)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	var answer *message
-	hedge := &call{request: c.request, read: func(m *message) (bool, *Error) { answer = m; return true, nil }}
-	hedge.report = c.report
-	ended := make(chan struct{})
+	hedge, won := &call{path: c.path, body: c.body, report: c.report}, make(chan bool, 1)
 	go func() {
-		defer close(ended)
-		if t.sendHedges(ctx, e, hedge, delays) {
+		hasWon := t.sendHedges(ctx, used.endpoint, hedge, delays)
+		if won <- hasWon; hasWon {
 			cancel(errOvertaken)
 		}
 	}()
-	heard, failure := t.attempt(ctx, e, used, c, timeout)
+	heard, failure := t.attempt(ctx, used, c, timeout)
 	cancel(errOvertaken)
-	<-ended
-	c.inDoubt = c.inDoubt || hedge.inDoubt
-	if failure != nil && answer != nil {
-		_, failure = c.read(answer)
+	if <-won && failure != nil {
+		if c.answer, failure = hedge.answer, nil; c.read != nil {
+			_, failure = c.read(c.answer)
+		}
 	}
+	c.inDoubt = c.inDoubt || hedge.inDoubt
 	return heard, failure
 }
 
 // sendHedges makes a short attempt on a new connection after each delay, and tells whether one has succeeded.
-func (t *transport) sendHedges(ctx context.Context, e *endpoint, c *call, delays []time.Duration) bool {
+func (t *transport) sendHedges(ctx context.Context, e *endpoint, c *call, delays []time.Duration) (hasWon bool) {
 	begun := now()
 	for _, delay := range delays {
-		if sleep(ctx, begun+delay-now()); ctx.Err() != nil {
+		if hasWon || await(context.Background(), ctx.Done(), begun+delay-now()) {
 			break
 		}
-		if t.openHedges.Add(1) > maxReleaseHedges {
-			t.openHedges.Add(-1)
-			continue
+		if t.openHedges.Add(1) <= maxReleaseHedges {
+			t.pool.doubt(e)
+			failure := t.probe(ctx, e, c, shortTimeout)
+			hasWon, c.inDoubt = failure == nil, c.inDoubt || failure != nil && failure.Kind == OutcomeUnknown
 		}
-		t.pool.doubt(e)
-		used := &route{}
-		_, failure := t.exchange(ctx, e, used, c, shortTimeout)
-		t.pool.put(used)
 		t.openHedges.Add(-1)
-		if failure == nil {
-			return true
-		}
-		c.inDoubt = c.inDoubt || failure.Kind == OutcomeUnknown
 	}
-	return false
+	return hasWon
 }

@@ -25,7 +25,7 @@ func TestAReleaseWithTheContextOfItsOwnHoldReleases(t *testing.T) {
 func TestAReleaseOutlastsADeadlineThatEndsTheCall(t *testing.T) {
 	client := connect(t)
 	lease := must(client.TryAcquire(t.Context(), "outlast", long))
-	silent := client.transport.newEndpoint(*must(url.Parse(os.Getenv("TEST_SILENT_URL"))))
+	silent := newEndpoint(*must(url.Parse(os.Getenv("TEST_SILENT_URL"))))
 	client.transport.endpoints = append([]*endpoint{silent}, client.transport.endpoints...)
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()

@@ -21,7 +21,7 @@ func TestALeaseHasOneHolderWhoPublishesAndReleases(t *testing.T) {
 		equal(t, []any{string(info.HolderData), info.Token}, []any{data, lease.Token()})
 	}
 	late := object{"token": lease.Token(), "holderData": "late", "dataSequence": 1}
-	check(client.transport.run(ctx, renewCall([]object{late}, new([]renewResult))))
+	check(client.transport.run(ctx, renewCall([]object{late})))
 	equal(t, len(must(client.Get(ctx, "one")).HolderData), 0)
 	check(lease.Release(ctx))
 	equal(t, lease.Remaining(), 0)

@@ -187,27 +187,20 @@ func (l *Lease) apply(result renewResult, sent time.Duration) {
 // and ends the task that its caller has begun.
 func (l *Lease) sendReport() {
 	defer l.client.tasks.Done()
-	release := &call{
-		request: func() (string, object) { return l.path + "/release", object{"token": l.token} },
-		read:    func(*message) (bool, *Error) { return true, nil },
-		report:  l.reportHeader(),
+	release := &call{path: l.path + "/release", body: object{"token": l.token}, report: l.reportHeader()}
+	if release.report != "" {
+		l.client.attemptReport(context.Background(), l.client.transport.current(), release)
 	}
-	if release.report == "" {
-		return
-	}
-	l.client.attemptReport(context.Background(), l.client.transport.current(), release)
 }
 
 // attemptReport makes one silent attempt, and tells whether a replica has accepted or rejected it.
 func (c *Client) attemptReport(ctx context.Context, e *endpoint, report *call) bool {
-	t, used := c.transport, &route{}
-	timeout := min(releaseGrace, t.timeout)
+	timeout := min(releaseGrace, c.transport.timeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	select {
 	case c.openReports <- struct{}{}:
-		_, failure := t.exchange(ctx, e, used, report, timeout)
-		t.pool.put(used)
+		failure := c.transport.probe(ctx, e, report, timeout)
 		<-c.openReports
 		return failure == nil || !failure.temporary()
 	case <-ctx.Done():
@@ -232,10 +225,7 @@ func (l *Lease) expireWithReport() {
 		if result := l.result.Load(); result != nil && result.Failed {
 			body["result"] = result
 		}
-		report := &call{
-			request: func() (string, object) { return l.path + "/report", body },
-			read:    func(*message) (bool, *Error) { return true, nil },
-		}
+		report := &call{path: l.path + "/report", body: body}
 		for failures := 0; ctx.Err() == nil; failures++ {
 			endpoints := l.client.transport.list()
 			if l.client.attemptReport(ctx, endpoints[failures%len(endpoints)], report) {

@@ -24,7 +24,9 @@ func TestBundlesAreReadWholeHoweverTheyWereSaved(t *testing.T) {
 		"Köln\n" + breaks(" \r\n\r\n"),
 	} {
 		check(os.WriteFile(file, []byte(variant+variant+key), 0o600))
-		config := must((&tlsFiles{cert: file}).load())
+		files := &tlsFiles{}
+		Credentials{}.configure(files, Config{CertFile: file})
+		config := must(files.load())
 		equal(t, len(must(config.GetClientCertificate(nil)).Certificate), 2)
 	}
 }
@@ -66,9 +68,10 @@ func TestADamagedBundleIsRejected(t *testing.T) {
 }
 
 func TestSessionsFromBeforeANewCertificateAreNotResumed(t *testing.T) {
-	files := tlsFiles{cert: t.TempDir() + "/both.pem"}
+	files := &tlsFiles{}
+	Credentials{}.configure(files, Config{CertFile: t.TempDir() + "/both.pem"})
 	save := func(cert, key string) (*tls.Config, error) {
-		check(os.WriteFile(files.cert, []byte(secret(t, cert+".pem")+secret(t, key+".key")), 0o600))
+		check(os.WriteFile(files.cert.path, []byte(secret(t, cert+".pem")+secret(t, key+".key")), 0o600))
 		return files.load()
 	}
 	must(save("user-alice", "user-alice")).ClientSessionCache.Put("replica", &tls.ClientSessionState{})

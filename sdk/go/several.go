@@ -102,11 +102,6 @@ func (c *Client) round(ctx context.Context, byName map[string]LeaseOptions, wait
 		lease.end()
 		c.giveUp(lease.path, object{"token": lease.token}, lease.hold.registration, releases)
 	}
-	released, done := context.WithCancel(context.Background())
-	go func() {
-		releases.Wait()
-		done()
-	}()
-	sleep(released, releaseGrace)
+	awaitWithdrawal(releases)
 	return nil, err
 }

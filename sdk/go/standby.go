@@ -1,8 +1,6 @@
 package tenure
 
 import (
-	"context"
-	"io"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -31,6 +29,7 @@ var (
 	firstStandby = span{2 * time.Second, 10 * time.Second}
 	// laterStandby keeps the handshakes of new standbys out of a failover.
 	laterStandby   = span{30 * time.Second, time.Minute}
+	spareStandby   = span{time.Second, 2 * time.Second}
 	standbyRefresh = span{time.Minute, 2 * time.Minute}
 	// standbys counts those that the clients of this process have, or are opening.
 	standbys atomic.Int64
@@ -62,14 +61,8 @@ func nextStandby[T comparable](others []T, failed T) T {
 }
 
 func (e *endpoint) isDirect(announced string) bool {
-	if !e.secure || announced == "" {
-		return false
-	}
-	port, err := strconv.Atoi(e.port)
-	if err != nil {
-		port = 443 // The URL has no port.
-	}
-	return isDirect(announced, e.addresses.list(), port)
+	port, _ := strconv.Atoi(e.port)
+	return e.secure && isDirect(announced, e.addresses.list(), port)
 }
 
 // standby keeps one idle connection to the replica that a holder would use next, so that a failover needs no handshake.
@@ -77,155 +70,133 @@ func (e *endpoint) isDirect(announced string) bool {
 // Invariant: no call waits for it, and its failure never counts against an endpoint.
 type standby struct {
 	transport *transport
-	// open ends when the client is closed.
-	open context.Context
 
 	mutex sync.Mutex
 	// inUse is the announcement of the last renewal. It is empty unless that has proved a direct connection.
-	inUse     string
-	isRunning bool
-	// offered is the connection while a renewal may take it, and withdrawn is closed when that time ends.
-	offered   *connection
-	withdrawn chan struct{}
+	inUse string
+	// connection counts among the standbys of the process, unless it is nil. No renewal takes it while it is marked.
+	connection       *connection
+	isMarking, isOff bool
+	// tried is the endpoint of the last try, or nil.
+	tried      *endpoint
+	rejections int
+	// timer begins the next try or refresh. It is nil while no standby is wanted.
+	timer *time.Timer
 }
 
-// renewed notes the response to a renewal. The receiver is nil if the option is off.
+// renewed notes the response to a renewal. If that shows a light load, it ends the spares.
 func (s *standby) renewed(e *endpoint, announced string) {
-	if s == nil {
-		return
-	}
-	if !e.isDirect(announced) {
-		announced = ""
-	}
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	s.inUse = announced
-	if s.offered != nil && (s.offered.endpoint == e || !s.offered.isIdle()) {
-		s.discard(s.withdraw())
+	if s.inUse = ""; e.isDirect(announced) {
+		s.inUse = announced
 	}
-	if !s.isRunning && s.isWanted() {
-		s.isRunning = true
-		go s.run()
+	if c := s.connection; c != nil && !s.isMarking && (c.endpoint == e || !c.isIdle()) {
+		s.discard()
+	}
+	if t := s.transport; t.lastLoad().isLight() {
+		wanted := filter(t.list(), func(it *endpoint) bool { return it != e && s.connection == nil && s.isWanted() })
+		if c := t.pool.endSpares(wanted); c != nil && s.adopt(c) {
+			s.plan(spareStandby.pick())
+		}
+	}
+	if s.timer == nil {
+		s.plan(firstStandby.pick())
 	}
 }
 
-// take returns the standby if it leads to this endpoint and is open, or else nil. The receiver may be nil.
+// take returns the standby if it leads to this endpoint and is open, or else nil.
 func (s *standby) take(e *endpoint) *connection {
-	if s == nil {
-		return nil
-	}
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	if s.offered == nil || s.offered.endpoint != e || !s.offered.isIdle() {
+	if c := s.connection; c == nil || s.isMarking || c.endpoint != e || !c.isIdle() {
 		return nil
 	}
 	return s.withdraw()
 }
 
-// withdraw ends the offer, and returns its connection. The caller has the mutex.
-func (s *standby) withdraw() (offered *connection) {
-	offered, s.offered = s.offered, nil
-	close(s.withdrawn)
-	return offered
+func (s *standby) close() {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	s.isOff = true
+	s.discard()
+}
+
+// isWanted tells whether the client may have a standby now. Its caller has the mutex, as do those of the next methods.
+func (s *standby) isWanted() bool {
+	return s.inUse != "" && !s.isOff && s.transport.pool.holds.Load() > 0 && len(s.transport.list()) > 1
+}
+
+// adopt makes a connection the standby, and tells whether the process has room for it.
+func (s *standby) adopt(c *connection) bool {
+	if s.connection, s.tried = c, c.endpoint; standbys.Add(1) > standbyCap(descriptors.Limit()) {
+		s.discard()
+	}
+	return s.connection != nil
+}
+
+// withdraw returns the connection, or nil, and plans the next try.
+func (s *standby) withdraw() (c *connection) {
+	if c, s.connection = s.connection, nil; c != nil {
+		standbys.Add(-1)
+	}
+	s.plan(laterStandby.pick() * standbyBackoff(s.rejections))
+	return c
 }
 
 // discard closes a standby that no renewal has taken. Its replica may have failed, and so loses its preference.
-func (s *standby) discard(c *connection) {
-	c.http.CloseIdleConnections()
+func (s *standby) discard() {
+	if c := s.withdraw(); c != nil {
+		c.close()
+	}
 	s.transport.prefer(nil)
 }
 
-// isWanted tells whether the client may have a standby now. The caller has the mutex.
-func (s *standby) isWanted() bool {
-	return s.inUse != "" && s.open.Err() == nil && s.transport.pool.holds.Load() > 0 && len(s.transport.list()) > 1
-}
-
-// goesOn is like isWanted, but takes the mutex. After a result of false, the next renewal may start another run.
-func (s *standby) goesOn() bool {
-	s.mutex.Lock()
-	defer s.mutex.Unlock()
-	s.isRunning = s.isWanted()
-	return s.isRunning
-}
-
-func (s *standby) run() {
-	var failed *endpoint
-	rejections := 0
-	for sleep(s.open, firstStandby.pick()); s.goesOn(); sleep(s.open, laterStandby.pick()*standbyBackoff(rejections)) {
-		others := s.transport.list()[1:]
-		if standbys.Add(1) <= standbyCap(descriptors.Limit()) && len(others) > 0 {
-			e := nextStandby(others, failed)
-			rejections++
-			if wasAccepted := s.keep(e); wasAccepted {
-				rejections = 0
-			}
-			// If the client has moved there, the endpoint is not among the others of the next try.
-			failed = e
-		}
-		standbys.Add(-1)
+func (s *standby) plan(delay time.Duration) {
+	if s.timer != nil {
+		s.timer.Stop()
+	}
+	if s.timer = nil; s.connection != nil || s.isWanted() {
+		s.timer = time.AfterFunc(delay, s.refresh)
 	}
 }
 
-// keep opens a standby, and refreshes it until it is taken, has failed, or is not wanted any more.
-func (s *standby) keep(e *endpoint) (wasAccepted bool) {
-	c := &connection{endpoint: e, http: e.http.Clone()}
-	c.http.IdleConnTimeout = standbyRefresh.most + markTimeout
-	for s.mark(c) {
-		wasAccepted = true
-		s.transport.prefer(e)
-		if isWithdrawn := s.offer(c); isWithdrawn {
-			return true
-		}
-		s.mutex.Lock()
-		isWanted := s.isWanted()
+// refresh opens a standby, or marks the present one again.
+func (s *standby) refresh() {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	c, endpoints := s.connection, s.transport.list()
+	switch {
+	case s.isMarking:
+	case !s.isWanted() || len(endpoints) < 2 || c != nil && !(c.isIdle() && slices.Contains(endpoints, c.endpoint)):
+		s.discard()
+	case c == nil && !s.transport.lastLoad().isLight():
+		s.plan(laterStandby.pick())
+	// If the client has moved to the endpoint of the last try, that is not among the others.
+	case c != nil || s.adopt(newConnection(nextStandby(endpoints[1:], s.tried))):
+		c, s.isMarking = s.connection, true
 		s.mutex.Unlock()
-		if !isWanted || !c.isIdle() || !slices.Contains(s.transport.list(), e) {
-			break
+		announced := s.mark(c)
+		s.mutex.Lock()
+		if s.isMarking = false; c.isIdle() && c.endpoint.isDirect(announced) && announced != s.inUse {
+			s.rejections = 0
+			s.transport.prefer(c.endpoint)
+			s.plan(standbyRefresh.pick())
+		} else {
+			s.rejections++
+			s.discard()
 		}
 	}
-	s.discard(c)
-	return wasAccepted
 }
 
-// offer lets renewals take the connection until the next refresh. It tells whether a renewal has taken or closed it.
-func (s *standby) offer(c *connection) bool {
-	withdrawn := make(chan struct{})
-	s.mutex.Lock()
-	s.offered, s.withdrawn = c, withdrawn
-	s.mutex.Unlock()
-	select {
-	case <-withdrawn:
-	case <-s.open.Done():
-	case <-time.After(standbyRefresh.pick()):
+// mark returns the announcement with which a replica accepts the connection as a standby, or "". It sends no token.
+func (s *standby) mark(c *connection) string {
+	c.expiry.Reset(markTimeout)
+	defer c.expiry.Stop()
+	request := encodeRequest(c.endpoint.url+markPath, http.Header{standbyHeader: {"keep"}}, nil)
+	if c.socket == nil && s.transport.open(c, noTime) != nil || c.send(request) != nil {
+		return ""
 	}
-	s.mutex.Lock()
-	defer s.mutex.Unlock()
-	if s.offered == nil {
-		return true
-	}
-	s.withdraw()
-	return false
-}
-
-// mark tells whether another replica than the one in use accepts the connection as a standby. It sends no token.
-func (s *standby) mark(c *connection) bool {
-	ctx, cancel := context.WithTimeout(s.open, markTimeout)
-	defer cancel()
-	ctx, _ = (&route{}).begin(ctx, c)
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.endpoint.url+markPath, nil)
-	if err != nil {
-		return false
-	}
-	request.Header.Set("User-Agent", userAgent)
-	request.Header.Set(standbyHeader, "keep")
-	response, err := c.http.RoundTrip(request)
-	if err != nil {
-		return false
-	}
-	defer response.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(response.Body, maxErrorBytes))
-	announced := response.Header.Get(standbyHeader)
-	s.mutex.Lock()
-	defer s.mutex.Unlock()
-	return c.isIdle() && c.endpoint.isDirect(announced) && announced != s.inUse
+	c.drain()
+	return c.response.Header.Get(standbyHeader)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 )
 
@@ -179,10 +180,5 @@ func (s *supervisor) isCancellation(err error) bool {
 	}
 	// The work may also use the context of RunUntil.
 	signals := []error{s.ctx.Err(), context.Cause(s.ctx), s.lease.Err(), s.shutdown.Err(), context.Cause(s.shutdown)}
-	for _, signal := range signals {
-		if errors.Is(err, signal) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(signals, func(signal error) bool { return errors.Is(err, signal) })
 }

@@ -44,6 +44,16 @@ func connect(t *testing.T, urls ...string) *Client {
 	needReplicas(t)
 	client := must(New(Config{URLs: urls, Timeout: 30 * time.Second}))
 	t.Cleanup(func() { check(client.Close()) })
+	return beginAt(client, urls...)
+}
+
+// beginAt makes the first of the URLs the first to be tried, whatever the client's random order.
+func beginAt(client *Client, urls ...string) *Client {
+	for _, e := range client.transport.list() {
+		if len(urls) > 0 && e.url == urls[0] {
+			client.transport.reorder(func() { client.transport.inUse = e })
+		}
+	}
 	return client
 }
 

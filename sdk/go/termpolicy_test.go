@@ -58,7 +58,7 @@ func TestRunUntilAndHeartbeatsHaveTheirOwnDefaults(t *testing.T) {
 	heartbeat := must(HeartbeatOptions{}.request("a"))
 	equal(t, []any{heartbeat.Duration, heartbeat.Holder, heartbeat.namespace}, []any{40 * time.Second, "a", "nodes"})
 	for range 100 {
-		equal(t, (heartbeat.terms().interval()-10*time.Second).Abs() <= 400*time.Millisecond, true)
+		equal(t, (heartbeat.terms().interval(heartbeat.Duration)-10*time.Second).Abs() <= 400*time.Millisecond, true)
 	}
 }
 

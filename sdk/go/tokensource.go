@@ -41,9 +41,7 @@ func (s *tokenSource) get(ctx context.Context) (string, error) {
 		}
 		return token, nil
 	}
-	select {
-	case <-s.refresh():
-	case <-ctx.Done():
+	if !await(ctx, s.refresh(), noTime) {
 		return "", errors.New("TokenFunc did not return in time")
 	}
 	token, _, err := s.last()
@@ -69,14 +67,8 @@ func (s *tokenSource) awaitRefresh(ctx context.Context, deadline time.Duration) 
 	s.mutex.Lock()
 	pending := s.pending
 	s.mutex.Unlock()
-	if pending != nil {
-		select {
-		case <-pending:
-		case <-ctx.Done():
-			return false
-		case <-time.After(deadline - now()):
-			return false
-		}
+	if pending != nil && !await(ctx, pending, deadline-now()) {
+		return false
 	}
 	_, _, err := s.last()
 	return err == nil

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"sync"
@@ -18,18 +17,19 @@ const (
 	// attemptTimeout is the time that one replica has for its first message.
 	attemptTimeout = 3 * time.Second
 	// drainTimeout is the time for the end of a response after its last message. Only then is a connection reused.
-	drainTimeout  = 50 * time.Millisecond
-	maxErrorBytes = 64 << 10
+	drainTimeout = 50 * time.Millisecond
 	// streamSpread is the time within which streams are opened again. All streams of a replica break at once.
 	streamSpread = 250 * time.Millisecond
+	// userAgent has the version, without which a replica does not shed the streams of an SDK.
+	userAgent   = "tenure-go/0.2.0"
+	unreachable = "no replica serves a call"
 )
 
-// userAgent has the version, without which a replica does not shed the streams of an SDK.
-const userAgent = "tenure-go/0.2.0"
-
-const unreachable = "no replica serves a call"
-
-var errSilent = errors.New("the replica did not respond in time")
+var (
+	errSilent = errors.New("the replica did not respond in time")
+	// errOvertaken ends the attempts of a call that another attempt has won. It says nothing about their replicas.
+	errOvertaken = errors.New("another attempt got a response first")
+)
 
 // transport sends calls to one replica until that fails, and then to the next.
 type transport struct {
@@ -41,20 +41,23 @@ type transport struct {
 	tokenSource *tokenSource
 	// discovery is nil unless it is switched on.
 	discovery *discovery
-	// standby is nil if it is switched off.
-	standby *standby
+	standby   standby
 	// served is set once a replica has answered, which proves the settings right.
 	served atomic.Bool
 	// lookups begins the first lookups of all names together, so that their times do not add up.
 	lookups sync.Once
 	pool    pool
 	latency latency
+	// load has the load of the last renewal or claim.
+	load atomic.Value
 	// openHedges counts the release hedges in progress.
 	openHedges atomic.Int32
 
 	mutex sync.Mutex
 	// endpoints begins with the one in use. The others follow by their rank, and those that have failed come last.
 	endpoints []*endpoint
+	// inUse is the endpoint that comes first after a change of the order, or nil. Only reorder and its changes use it.
+	inUse *endpoint
 	// preferred is the endpoint of the standby connection, which follows the one in use until it fails, or nil.
 	preferred *endpoint
 	// searchDue is the time of the next search for the home. It is noTime from a search until a failure.
@@ -63,13 +66,18 @@ type transport struct {
 
 // call is a request with the rules for its retries.
 type call struct {
-	// request returns the path and the body of the next attempt. A nil body means GET.
-	request func() (string, object)
-	// read takes a message, and tells whether it was the last one.
+	path string
+	// body is nil for a GET.
+	body object
+	// prepare runs before each attempt, unless it is nil.
+	prepare func()
+	// read takes a message, and tells whether it was the last one. It may be nil if there is only one.
 	read func(*message) (bool, *Error)
+	// answer is the newest message.
+	answer *message
 	// attemptTimeout replaces the constant of that name.
 	attemptTimeout time.Duration
-	// maxSilence is the longest time between two messages of a stream that works.
+	// maxSilence is the longest time between two messages of a stream that works. Only streams have one.
 	maxSilence time.Duration
 	// retryUntil is a reading of the clock before which the call is not given up.
 	retryUntil time.Duration
@@ -87,10 +95,32 @@ type call struct {
 	inDoubt bool
 }
 
-func (t *transport) unary(ctx context.Context, path string, body object) (answer *message, err error) {
-	read := func(m *message) (bool, *Error) { answer = m; return true, nil }
-	err = t.run(ctx, &call{request: func() (string, object) { return path, body }, read: read})
-	return answer, err
+// route is the way of one attempt.
+type route struct {
+	endpoint *endpoint
+	// isRenewal is set for renewals and claims, which alone take the standby and give up the reserved connection.
+	isRenewal bool
+	// left is the time that a renewal had left when it was first sent. It is 0 for other calls.
+	left time.Duration
+	// pace is told of the first message, unless it is nil.
+	pace       *pace
+	connection atomic.Pointer[connection]
+	// isLate is set if the attempt has lost its race, although its connection is free for another.
+	hasConnected, isReusable, isLate bool
+	// announcement is the Tenure-Standby header of the response.
+	announcement string
+}
+
+func (r *route) avoidAddress() {
+	if c := r.connection.Load(); c != nil && c.address.Load() != nil {
+		r.endpoint.addresses.avoid(*c.address.Load())
+	}
+}
+
+// unary runs a call that has a single response.
+func (t *transport) unary(ctx context.Context, c *call) (*message, error) {
+	err := t.run(ctx, c)
+	return c.answer, err
 }
 
 // run repeats a call until it ends, is refused, or has had no answer for the timeout of the client. It gives up
@@ -98,8 +128,8 @@ func (t *transport) unary(ctx context.Context, path string, body object) (answer
 func (t *transport) run(ctx context.Context, c *call) error {
 	deadline, trouble := now()+cmp.Or(c.timeout, t.timeout), outage{}
 	pace := pace{latency: &t.latency, usual: min(attemptTimeout, t.timeout/3), own: c.attemptTimeout}
-	if c.maxSilence > 0 {
-		pace.openStream(now())
+	if c.maxSilence > 0 && int64(now()) < t.latency.shortUntil.Load() {
+		pace.shortAttempts = shortAttempts
 	}
 	mayRefreshToken := t.tokenSource != nil
 	for failures := 0; ctx.Err() == nil; failures++ {
@@ -108,7 +138,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		if pace.isShort {
 			t.pool.doubt(endpoints[0])
 		}
-		heard, failure := t.hedgedAttempt(ctx, endpoints[0], &route{pace: &pace}, c, timeout)
+		heard, failure := t.hedgedAttempt(ctx, &route{endpoint: endpoints[0], pace: &pace}, c, timeout)
 		if failure == nil {
 			return nil
 		}
@@ -133,7 +163,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		}
 		// WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
 		if !failure.temporary() && failure.Reason != "WAIT_MOVED" {
-			if _, body := c.request(); body != nil && wasInDoubt {
+			if c.body != nil && wasInDoubt {
 				return failure.afterDoubt()
 			}
 			return failure
@@ -150,12 +180,10 @@ func (t *transport) run(ctx context.Context, c *call) error {
 			delay += rand.N(1 + min(streamSpread, t.timeout/10))
 		}
 		if now()+delay >= deadline && !pace.wasShed || !t.served.Load() && covers(trouble.mismatches, endpoints) {
-			final := *failure
-			final.Kind = NotApplied
-			if _, body := c.request(); body != nil && c.inDoubt {
-				final.Kind = OutcomeUnknown
+			if c.body != nil && c.inDoubt {
+				return failure.as(OutcomeUnknown)
 			}
-			return &final
+			return failure.as(NotApplied)
 		}
 		if covers(trouble.failures, endpoints) {
 			t.warnings.warn(unreachable, failure)
@@ -170,32 +198,36 @@ func (t *transport) run(ctx context.Context, c *call) error {
 }
 
 // attempt sends a call to one replica, and tells whether any message came before the failure.
-func (t *transport) attempt(
-	ctx context.Context, e *endpoint, used *route, c *call, timeout time.Duration,
-) (bool, *Error) {
+func (t *transport) attempt(ctx context.Context, used *route, c *call, timeout time.Duration) (bool, *Error) {
 	t.lookups.Do(func() {
 		for _, each := range t.list() {
 			each.addresses.refresh()
 		}
 	})
-	heard, failure := t.exchange(ctx, e, used, c, timeout)
-	if failure == nil && used.leads {
-		t.follow(e)
-	}
+	heard, failure := t.exchange(ctx, used, c, timeout)
 	t.pool.put(used)
 	if failure == nil {
 		return heard, nil
 	}
-	failure.Message = e.url + ": " + failure.Message
+	failure.Message = used.endpoint.url + ": " + failure.Message
 	// A caller whose deadlines are shorter than an attempt must get away from a frozen replica, too.
-	if !used.blamesStandby && (ctx.Err() == nil || !heard && context.Cause(ctx) != errOvertaken) {
-		t.failed(e, used, failure)
+	if ctx.Err() == nil || !heard && context.Cause(ctx) != errOvertaken {
+		t.failed(used, failure)
 	}
 	return heard, failure
 }
 
+// probe makes one attempt whose failure changes nothing.
+func (t *transport) probe(ctx context.Context, e *endpoint, c *call, timeout time.Duration) *Error {
+	used := &route{endpoint: e}
+	defer t.pool.put(used)
+	_, failure := t.exchange(ctx, used, c, timeout)
+	return failure
+}
+
 // failed makes the next attempt avoid whatever may have caused a failure.
-func (t *transport) failed(e *endpoint, used *route, failure *Error) {
+func (t *transport) failed(used *route, failure *Error) {
+	e := used.endpoint
 	if t.tokenSource != nil && failure.Status == "UNAUTHENTICATED" {
 		t.tokenSource.refresh()
 	}
@@ -208,20 +240,26 @@ func (t *transport) failed(e *endpoint, used *route, failure *Error) {
 		}
 	}
 	if failure.temporary() || used.isRenewal {
-		used.avoidAddress(e)
+		used.avoidAddress()
 		t.avoid(e)
+		if next := t.pool.withSpare(t.list()); next != nil && !used.hasConnected {
+			t.reorder(func() { t.inUse = next })
+		}
 		if t.discovery != nil {
-			t.discovery.hurry()
+			t.discovery.isUrgent.Store(true)
 		}
 	}
 }
 
-// hedgesDensely tells whether a silence suggests a frozen replica behind the only endpoint, rather than a busy cluster.
-func (t *transport) hedgesDensely() bool {
-	return len(t.list()) == 1 && !t.latency.wasRenewalSlow.Load()
+func (t *transport) lastLoad() load {
+	last, _ := t.load.Load().(load)
+	return last
 }
 
-func (t *transport) answered(e *endpoint) {
+func (t *transport) answered(e *endpoint, isFirstMessage bool) {
+	if isFirstMessage {
+		t.pool.abandonHandshakes()
+	}
 	t.served.Store(true)
 	t.lookForHome()
 	if t.discovery != nil {
@@ -230,113 +268,135 @@ func (t *transport) answered(e *endpoint) {
 }
 
 // exchange leaves its connection in the route, which the caller must put into the pool.
-func (t *transport) exchange(
-	ctx context.Context, e *endpoint, used *route, c *call, timeout time.Duration,
-) (bool, *Error) {
+func (t *transport) exchange(ctx context.Context, used *route, c *call, timeout time.Duration) (bool, *Error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(timeout, func() { cancel(errSilent) })
 	defer timer.Stop()
-	response, failure := t.send(ctx, e, used, c, timeout)
+	request, failure := t.encode(ctx, used.endpoint, c, timeout)
 	if failure != nil {
 		return false, failure
 	}
-	defer response.Body.Close()
-	used.announcement = response.Header.Get(standbyHeader)
-	if response.StatusCode != http.StatusOK {
-		body, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBytes))
-		if failure = parseError(response.StatusCode, body); failure.Reason != "" && !failure.temporary() {
-			t.answered(e)
-		}
-		return false, failure
+	conn, err := t.connect(ctx, used, c.mayTakeReserved)
+	if err != nil {
+		return false, errorf(NotApplied, "%w", err)
 	}
-	decoder := json.NewDecoder(response.Body)
-	for heard := false; ; heard = true {
-		var answer message
-		if err := decoder.Decode(&answer); err != nil {
-			return heard, errorf(OutcomeUnknown, "the response was cut off: %w", err)
-		}
-		if answer.Error != nil || answer.Header == nil {
-			return heard, parseError(response.StatusCode, []byte(`{"error":`+string(answer.Error)+`}`))
+	during := responding
+	if c.maxSilence > 0 {
+		during = streaming
+		// A callback of the application may panic while the stream is open.
+		defer func() {
+			if !used.isReusable {
+				conn.close()
+			}
+		}()
+	}
+	for heard := false; ; heard, request = true, nil {
+		answer := &message{}
+		err := t.pool.await(ctx, conn, during, func() error { return conn.receive(request, answer) })
+		if adviceOf(err) != "" {
+			return heard, errorf(NotApplied, "%w", err)
+		} else if err != nil {
+			return heard, errorf(OutcomeUnknown, "%w", err)
 		}
 		timer.Stop()
-		if !heard && used.pace != nil {
+		isLast := true
+		if status := conn.response.StatusCode; status != http.StatusOK || answer.Error != nil || answer.Header == nil {
+			failure = parseError(status, answer.Error, t.served.Load())
+		} else if !heard && used.pace != nil {
 			used.pace.answered(now())
 		}
-		t.answered(e)
-		if last, failure := c.read(&answer); last || failure != nil {
-			timer.Reset(drainTimeout)
-			_, _ = io.Copy(io.Discard, response.Body)
+		if failure == nil || failure.Reason != "" && !failure.temporary() {
+			t.answered(used.endpoint, !heard)
+		}
+		if c.answer = answer; failure == nil && c.read != nil {
+			isLast, failure = c.read(answer)
+		}
+		if isLast || failure != nil {
+			used.announcement, used.isReusable = conn.response.Header.Get(standbyHeader), true
+			conn.expiry.Reset(drainTimeout)
+			conn.drain()
 			return heard, failure
 		}
 		timer.Reset(c.maxSilence)
 	}
 }
 
-func (t *transport) send(
-	ctx context.Context, e *endpoint, used *route, c *call, timeout time.Duration,
-) (*http.Response, *Error) {
-	path, body := c.request()
-	method, content := http.MethodGet, []byte(nil)
-	if body != nil {
-		method = http.MethodPost
-		content, _ = json.Marshal(body) // Strings, integers and bytes always have a JSON form.
+// connect returns an open connection. It fails if the attempt has ended, because that must not be sent any more.
+func (t *transport) connect(ctx context.Context, used *route, mayTakeReserved bool) (*connection, error) {
+	e := used.endpoint
+	c := t.pool.take(e, mayTakeReserved)
+	if c == nil && used.isRenewal {
+		c = t.standby.take(e)
 	}
-	var connection *connection
-	if used.isRenewal && t.pool.reserved() != e {
-		connection = t.standby.take(e)
+	if c == nil {
+		c = newConnection(e)
 	}
-	usesStandby := connection != nil
-	if !usesStandby {
-		connection = t.pool.take(e, c.mayTakeReserved)
+	if used.connection.Store(c); c.socket == nil {
+		err := t.pool.await(ctx, c, opening, func() error { return t.open(c, cmp.Or(used.left, noTime)) })
+		if err != nil && ctx.Err() == nil {
+			return nil, err
+		} else if err != nil && e.addresses.count() == 0 {
+			return nil, errors.New("the name server did not respond in time")
+		} else if err != nil {
+			return nil, errSilent
+		}
 	}
-	ctx, connected := used.begin(ctx, connection)
-	request, err := http.NewRequestWithContext(ctx, method, e.url+path, bytes.NewReader(content))
-	if err != nil {
-		return nil, errorf(Misuse, "%w", err)
+	ended := context.Cause(ctx)
+	used.hasConnected, used.isReusable, used.isLate = ended == nil, ended != nil, ended != nil
+	return c, ended
+}
+
+// encode returns the request of the next attempt.
+func (t *transport) encode(ctx context.Context, e *endpoint, c *call, timeout time.Duration) ([]byte, *Error) {
+	if c.prepare != nil {
+		c.prepare()
 	}
-	request.Header.Set("User-Agent", userAgent)
-	request.Header.Set("Content-Type", "application/json")
-	request.Header.Set("Tenure-Timeout", seconds(timeout).String())
+	header := http.Header{"Content-Type": {"application/json"}, "Tenure-Timeout": {seconds(timeout).String()}}
 	if c.report != "" {
-		request.Header.Set("Tenure-Report", c.report)
+		header.Set("Tenure-Report", c.report)
 	}
 	if t.token != nil {
 		token, err := t.token(ctx)
 		if err != nil {
 			return nil, errorf(NotApplied, "%w", err)
 		}
-		header, failure := bearer(token)
+		authorization, failure := bearer(token)
 		if failure != nil {
 			return nil, failure
 		}
-		request.Header.Set("Authorization", header)
-	} else if e.user != nil && t.files.cert == "" && !t.files.hasOwnIdentity {
+		header.Set("Authorization", authorization)
+	} else if e.user != nil && !t.files.hasIdentity() {
 		password, _ := e.user.Password()
-		request.SetBasicAuth(e.user.Username(), password)
+		(&http.Request{Header: header}).SetBasicAuth(e.user.Username(), password)
 	}
-	response, err := connection.http.RoundTrip(request)
-	used.blamesStandby = usesStandby && err != nil
-	var wrong *mismatch
-	switch {
-	case err == nil:
-		return response, nil
-	case errors.As(err, &wrong):
-		return nil, errorf(NotApplied, "%w", wrong)
-	case connected.Load() != nil && connected.Load().closedAtOnce.Load():
-		return nil, errorf(OutcomeUnknown, "the connection was closed without a response, "+
-			"so check that the port is listen.kube of a running replica: %w", err)
-	case connected.Load() != nil:
-		return nil, errorf(OutcomeUnknown, "%w", err)
-	case ctx.Err() != nil:
-		err = e.silence()
-	}
-	return nil, errorf(NotApplied, "%w", err)
+	return encodeRequest(e.url+c.path, header, c.body), nil
 }
 
-func sleep(ctx context.Context, delay time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(delay):
+// encodeRequest returns a POST, or a GET if the body is nil.
+func encodeRequest(url string, header http.Header, body object) []byte {
+	method, content, encoded := http.MethodGet, []byte(nil), new(bytes.Buffer)
+	if body != nil {
+		method = http.MethodPost
+		content, _ = json.Marshal(body) // Strings, integers and bytes always have a JSON form.
 	}
+	// The URL was checked, and all that follows it is escaped.
+	request, _ := http.NewRequest(method, url, bytes.NewReader(content))
+	request.Header = header
+	header.Set("User-Agent", userAgent)
+	_ = request.Write(encoded)
+	return encoded.Bytes()
+}
+
+func sleep(ctx context.Context, delay time.Duration) { await(ctx, nil, delay) }
+
+// await waits for a signal until ctx ends, but at most for the limit, and tells whether the signal has come.
+func await(ctx context.Context, signal <-chan struct{}, limit time.Duration) bool {
+	select {
+	case <-signal:
+		return true
+	case <-ctx.Done():
+	case <-time.After(limit):
+	}
+	return false
 }

@@ -79,8 +79,8 @@ func TestKindsOfErrorsAreThoseOfTheVectors(t *testing.T) {
 		if c["retry_after_ms"] != nil {
 			details = append(details, object{"retryDelay": seconds(millis(c["retry_after_ms"])).String()})
 		}
-		body := must(json.Marshal(object{"error": object{"status": c["status"], "details": details}}))
-		if kind := parseError(int(c["http"].(float64)), body).Kind; string(kind) != c["class"] {
+		body := must(json.Marshal(object{"status": c["status"], "details": details}))
+		if kind := parseError(int(c["http"].(float64)), body, false).Kind; string(kind) != c["class"] {
 			t.Errorf("got %s for %v", kind, c)
 		}
 	}

@@ -81,20 +81,18 @@ type wireUpdate struct {
 	leases []wireLease
 }
 
-// watch keeps a contact up to date, unless that is nil.
+// watch keeps a contact up to date.
 func (c *Client) watch(ctx context.Context, options WatchOptions, contact *contact) iter.Seq2[wireUpdate, error] {
 	return func(yield func(wireUpdate, error) bool) {
 		ctx, cancel := c.whileOpen(ctx)
 		defer cancel()
 		seen, events, leases := options.AfterRevision, []Event(nil), []wireLease(nil)
 		stream, clusterID := &call{maxSilence: maxWatchSilence}, ""
-		if contact != nil {
-			stream.onFailure = func(*Error) { contact.failed(now()) }
-		}
-		if contact != nil && !contact.givesUp {
+		stream.onFailure = func(*Error) { contact.failed(now()) }
+		if !contact.givesUp {
 			stream.timeout, stream.retryUntil = noTime/2, noTime
 		}
-		stream.request = func() (string, object) {
+		stream.prepare = func() {
 			events, leases = nil, nil
 			query := object{
 				"name": options.Name, "labelSelector": options.LabelSelector,
@@ -103,7 +101,7 @@ func (c *Client) watch(ctx context.Context, options WatchOptions, contact *conta
 			if options.SubleasesOf != "" {
 				query["subleasesOf"] = options.SubleasesOf
 			}
-			return c.queryPath("watch", options.AllNamespaces, query), nil
+			stream.path = c.queryPath("watch", options.AllNamespaces, query)
 		}
 		stream.read = func(answer *message) (bool, *Error) {
 			if reached := answer.Header.ClusterID; seen > 0 && clusterID != "" && reached != clusterID {
@@ -119,9 +117,7 @@ func (c *Client) watch(ctx context.Context, options WatchOptions, contact *conta
 			if answer.Bookmark == 0 {
 				return false, nil
 			}
-			if contact != nil {
-				contact.heard(now(), answer.Stale, answer.Bookmark <= seen && seen < answer.Header.Revision)
-			}
+			contact.heard(now(), answer.Stale, answer.Bookmark <= seen && seen < answer.Header.Revision)
 			update := wireUpdate{Update{events, max(seen, answer.Bookmark)}, leases}
 			events, leases, seen = nil, nil, update.Revision
 			return !yield(update, nil), nil

@@ -95,6 +95,7 @@ type message struct {
 
 	Offered       *struct{ Shards []wireLease }
 	Results       []renewResult
+	Overloaded    bool
 	Lease         wireLease
 	Leases        []wireLease
 	NextPageToken string
@@ -140,7 +141,7 @@ var statusNames = map[int]string{
 }
 
 // renewCall prepares a renewal, whose results are one for each item.
-func renewCall(items []object, results *[]renewResult) *call {
+func renewCall(items []object) *call {
 	read := func(answer *message) (bool, *Error) {
 		if len(answer.Results) != len(items) {
 			return false, errorf(OutcomeUnknown, "%d renewals got %d results", len(items), len(answer.Results))
@@ -154,9 +155,7 @@ func renewCall(items []object, results *[]renewResult) *call {
 				return false, replicaError(statusNames[e.Code], e.Reason, e.Message, time.Duration(e.RetryDelay))
 			}
 		}
-		*results = answer.Results
 		return true, nil
 	}
-	request := func() (string, object) { return "/v1/renew", object{"items": items} }
-	return &call{request: request, read: read, mayTakeReserved: true}
+	return &call{path: "/v1/renew", body: object{"items": items}, read: read, mayTakeReserved: true}
 }

@@ -1,23 +1,17 @@
 package tenure
 
 import (
-	"math/rand/v2"
+	"cmp"
+	"context"
 	"sync"
-	"time"
 )
 
 // terms returns the renewal settings of a request with complete options.
 func (w wish) terms() terms {
 	t := newTerms(w.Duration, w.StopBefore)
-	if w.renewEvery > 0 {
-		t.renewEvery = min(w.Duration/3, w.renewEvery)
-	}
-	t.jitter = time.Duration(w.jitter * float64(t.renewEvery))
+	t.renewEvery, t.jitter = min(cmp.Or(w.renewEvery, t.renewEvery), w.Duration/3), w.jitter
 	return t
 }
-
-// interval returns the time from one renewal to the next.
-func (t terms) interval() time.Duration { return t.renewEvery - t.jitter + rand.N(2*t.jitter+1) }
 
 // kind returns what the guard is told that the request is for.
 func (w wish) kind() string {
@@ -39,13 +33,10 @@ func (w wish) path(c *Client, name string) string {
 
 // awaitWithdrawal waits a short time for the releases of cancelled requests, because the process may exit next.
 func awaitWithdrawal(releases *sync.WaitGroup) {
-	done := make(chan struct{})
+	released, done := context.WithCancel(context.Background())
 	go func() {
 		releases.Wait()
-		close(done)
+		done()
 	}()
-	select {
-	case <-done:
-	case <-time.After(releaseGrace):
-	}
+	sleep(released, releaseGrace)
 }

@@ -26,7 +26,7 @@ func (c *Client) Yield(ctx context.Context, name string, options YieldOptions) (
 	}
 	body := object{"token": options.Token, "successor": options.Successor}
 	setDelay(body, "drain", options.Drain)
-	answer, err := c.transport.write(ctx, c.path(name)+"/yield", body)
+	answer, err := c.write(ctx, c.path(name)+"/yield", body)
 	return err == nil && answer.YieldingToken != 0, err
 }
 

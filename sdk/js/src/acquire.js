@@ -1,19 +1,18 @@
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { now } from './clock.js';
-import { LeaseHeldError, misuse, rejectionOf, TenureError } from './errors.js';
+import { afterDoubt, LeaseHeldError, misuse, rejectionOf, TenureError } from './errors.js';
 import { Hold, termsOf, unclaimedHold } from './hold.js';
-import { renewCall } from './keeper.js';
 import { Lease } from './lease.js';
+import { claim, renewCall } from './renewal.js';
 import { unlessAborted } from './signals.js';
 import { standingOf } from './standing.js';
-import { first } from './transport.js';
 import { base64, leaseInfo, millis, seconds } from './wire.js';
 
 /** The longest wait of one request. Longer waits are made of several. */
 const MAX_WAIT_MS = 24 * 3600 * 1000;
 /** More than two of the intervals at which a replica repeats the position. */
-export const MAX_QUEUE_SILENCE_MS = 5000;
+export const MAX_QUEUE_SILENCE_MS = 4500;
 
 export const uniqueHolder = () => `${hostname().slice(0, 200)}-${process.pid}-${randomUUID().slice(0, 8)}`;
 
@@ -88,8 +87,8 @@ async function request(target, body, terms, onQueued, registration) {
     attemptSent = now();
     return `${path}/acquire`;
   };
-  const call = { path: beginAttempt, body, signal, check, maxSilenceMs: MAX_QUEUE_SILENCE_MS };
-  if (wait) call.retryUntil = sent + MAX_WAIT_MS;
+  const call = { path: beginAttempt, body, signal, check };
+  if (wait) Object.assign(call, { maxSilenceMs: MAX_QUEUE_SILENCE_MS, retryUntil: sent + MAX_WAIT_MS });
   let answer, position, hold, release;
   const giveUp = () => {
     release = track(transport.release(`${path}/release`, { holder: body.holder, requestId: body.requestId }));
@@ -111,7 +110,7 @@ async function request(target, body, terms, onQueued, registration) {
       const { lease, validFor } = answer.granted;
       const granted = leaseInfo(lease);
       if (!target.claimFirst) hold = unclaimedHold(granted.token, terms, millis(validFor), attemptSent, now());
-      hold ??= await claim(target, answer.granted, terms, sent);
+      hold ??= await holdOf(target, answer.granted, terms, sent);
       hold?.askToYield(attemptSent, lease.yieldIn);
       if (hold) hold.registration = registration;
       if (hold) hold.number = granted.number;
@@ -135,24 +134,22 @@ function check({ granted, queued, denied, ended }) {
 }
 
 /** Renews a grant if the cluster demands it, or if little of it is left. Returns nothing if the grant is over. */
-async function claim({ transport, signal }, granted, terms, sent) {
+async function holdOf({ transport, signal }, granted, terms, sent) {
   const token = Number(granted.lease.token);
-  const path = () => {
-    sent = now();
-    return '/v1/renew';
-  };
-  // The grant has taken effect, so no failure of its claim means that nothing was changed.
-  const call = { path, signal, attemptTimeoutMs: terms.claimTimeout, deadline: transport.deadline(), inDoubt: true };
+  const deadline = transport.deadline();
   let { duration } = terms;
   let yieldIn;
   for (let due = granted.mustRenew; due || now() - sent > duration / 2; due = false) {
-    if (now() >= call.deadline) {
+    if (now() >= deadline) {
       throw new TenureError('outcome_unknown', 'no replica has confirmed the grant in time: use a longer durationMs');
     }
-    const { results } = await first(transport.run(renewCall([{ token }], call)));
-    if (results[0].lost) return undefined;
-    duration = millis(results[0].renewed.duration);
-    yieldIn = results[0].renewed.yieldIn;
+    const answer = await claim(transport, renewCall([{ token }], { signal }), duration, deadline).catch((error) => {
+      // The grant has taken effect, so no failure of its claim means that nothing was changed.
+      throw signal.aborted ? error : afterDoubt(error);
+    });
+    const [{ renewed }] = answer.results;
+    if (!renewed) return undefined;
+    [sent, duration, yieldIn] = [answer.sent, millis(renewed.duration), renewed.yieldIn];
   }
   const hold = new Hold(token, terms, sent, duration);
   hold.askToYield(sent, yieldIn);

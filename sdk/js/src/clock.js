@@ -3,6 +3,9 @@ import { uptime } from 'node:os';
 /** The bound of each timer, because timers stand still while the machine is suspended. */
 export const MAX_SLEEP_MS = 250;
 
+/** @typedef {{ least: number, most: number }} Bounds */
+export const randomDelay = (/** @type {Bounds} */ { least, most }) => least + Math.random() * (most - least);
+
 const isLinux = process.platform === 'linux';
 const countingSuspend = isLinux ? () => uptime() * 1000 : Date.now;
 // The time by which that clock may seem to fall behind without having done so. A wall clock ticks at least every 16 ms.

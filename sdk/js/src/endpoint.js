@@ -1,25 +1,25 @@
 // Makes the connections to one URL. Its host name may stand for several replicas.
 import http from 'node:http';
 import https from 'node:https';
-import { connect, isIP } from 'node:net';
+import net from 'node:net';
+import tls from 'node:tls';
 import { Connection } from './connection.js';
 import { nameOf } from './names.js';
 import { maxBackoff, nextAddressDelay } from './pacing.js';
 
 /** @typedef {import('./names.js').Address} Address */
-/** @typedef {import('./connection.js').Agent} Agent */
+/** @typedef {{ secureContext?: object, session?: object }} Dialer The certificates, and the TLS session to resume. */
 
-const AGENT_OPTIONS = { keepAlive: true, timeout: 30_000 };
+/** A replica sheds the streams of an SDK only if it names its version. */
+const USER_AGENT = 'tenure-js/0.2.0';
 
 export class Endpoint {
   #url;
-  #protocol;
+  #host;
   #name;
   #certificates;
-  /** @type {object | undefined} The certificates of the present connections. */
-  #context;
-  /** @type {Agent | undefined} It has one identity, because it keeps TLS sessions. A failure replaces it. */
-  #dialer;
+  /** @type {Dialer} That of new connections. A failure replaces it, and so puts the older ones in doubt. */
+  dialer = {};
   /** @type {string[]} The addresses that have failed, with the latest last. */
   #failed = [];
   /** @type {Set<string>} The wrong settings of which the program was warned since the last answer. */
@@ -33,8 +33,10 @@ export class Endpoint {
    */
   constructor(url, certificates) {
     this.#url = new URL(url);
-    this.#protocol = this.#url.protocol === 'https:' ? https : http;
-    this.#name = isIP(this.#url.hostname.replace(/^\[|\]$/g, '')) ? undefined : nameOf(this.#url.hostname);
+    this.#host = this.#url.hostname.replace(/^\[|\]$/g, '');
+    this.#name = net.isIP(this.#host) ? undefined : nameOf(this.#host);
+    this.isSecure = this.#url.protocol === 'https:';
+    this.port = Number(this.#url.port) || (this.isSecure ? 443 : 80);
     this.#certificates = certificates;
     /** The URL without its password. */
     this.label = this.#url.origin + this.#url.pathname.replace(/\/$/, '');
@@ -45,22 +47,14 @@ export class Endpoint {
     return this.#name?.known.length || 1;
   }
 
-  get isSecure() {
-    return this.#protocol === https;
-  }
-
-  get port() {
-    return Number(this.#url.port) || (this.isSecure ? 443 : 80);
-  }
-
   /** The addresses of the host that are known now. */
   get addresses() {
-    return this.#name?.known.map((it) => it.address) ?? [this.#url.hostname.replace(/^\[|\]$/g, '')];
+    return this.#name?.known.map((it) => it.address) ?? [this.#host];
   }
 
-  /** Tells whether a connection has to wait for the name server. */
-  get awaitsName() {
-    return this.#name?.isAwaited ?? false;
+  /** Says who is to blame for an attempt that times out. */
+  get silence() {
+    return `${this.#name?.isAwaited ? 'the name server' : 'the replica'} did not respond in time`;
   }
 
   /** Looks the host up if none of its addresses is known. The name server may be gone when they are needed. */
@@ -70,61 +64,45 @@ export class Endpoint {
 
   /** Takes up certificates that have changed. */
   readCertificates() {
-    const context = this.#certificates?.context();
-    if (context !== this.#context) this.#dialer = undefined;
-    this.#context = context;
+    const secureContext = this.#certificates?.context();
+    if (secureContext !== this.dialer.secureContext) this.dialer = { secureContext };
   }
 
-  /** Returns a connection whose socket its first request makes. With little time left, it waits less for an address. */
-  newConnection(leftMs = Infinity, agentOptions = {}) {
-    const options = { ...AGENT_OPTIONS, secureContext: this.#context, lookup: this.#lookup.bind(this, leftMs) };
-    const dialer = this.#dialer ?? new this.#protocol.Agent(options);
-    this.#dialer = dialer;
+  /** Begins to open a connection. With little time left, it waits less for an address. */
+  connect(leftMs = Infinity) {
+    this.readCertificates();
+    const [dialer, delay] = [this.dialer, nextAddressDelay(leftMs)];
     // With enough time left, the default of the process applies, which the program may have chosen.
-    const delay = nextAddressDelay(leftMs);
     const urgency = delay < nextAddressDelay(Infinity) ? { autoSelectFamilyAttemptTimeout: delay } : {};
-    return new Connection(this, dialer, new this.#protocol.Agent({ ...options, ...urgency, ...agentOptions }));
+    const options = { host: this.#host, port: this.port, lookup: this.#lookup.bind(this, leftMs), ...urgency };
+    const servername = this.#name && this.#host;
+    const socket = this.isSecure ? tls.connect({ ...options, ...dialer, servername }) : net.connect(options);
+    socket.on('session', (/** @type {object} */ session) => Object.assign(dialer, { session }));
+    return new Connection(this, dialer, socket);
   }
 
-  /** @param {Connection} connection */
-  hasOldCertificates({ dialer }) {
-    return dialer.options.secureContext !== this.#context;
-  }
-
-  /**
-   * Tells whether a call has failed here since a connection was made.
-   * @param {Connection} connection
-   */
-  doubts({ dialer }) {
-    return dialer !== this.#dialer;
+  hasOldCertificates(/** @type {Connection} */ { dialer }) {
+    return dialer.secureContext !== this.dialer.secureContext;
   }
 
   /**
-   * Sends a request, and returns it.
-   * @param {Connection} connection
-   * @param {string} path
-   * @param {Record<string, string>} headers
-   * @param {string} [body]
-   * @returns {object}
+   * Sends a request on an open socket, and returns it.
+   * @type {(socket: object, path: string, headers: object, body?: string) => Untyped}
    */
-  send({ agent }, path, headers, body) {
+  send(socket, path, own, body) {
+    const headers = { ...own, Connection: 'keep-alive', 'User-Agent': USER_AGENT };
+    const [protocol, defaultPort] = this.isSecure ? [https, 443] : [http, 80];
     // The path is not given as a part of the URL, where a lease name such as ".." would be resolved.
-    const prefix = this.#url.pathname.replace(/\/$/, '');
-    const options = { method: body ? 'POST' : 'GET', path: prefix + path, headers, agent };
-    return this.#protocol.request(this.#url, options).end(body);
+    const options = { method: body ? 'POST' : 'GET', path: this.#url.pathname.replace(/\/$/, '') + path, headers };
+    return protocol.request(this.#url, { ...options, defaultPort, createConnection: () => socket }).end(body);
   }
 
-  /**
-   * Makes later requests open new connections, to another address if there is one. Requests that fail together count
-   * once.
-   * @param {Connection} connection
-   * @param {string} [address] The address of the connection, if it was made.
-   */
-  avoid(connection, address = this.#inOrder()[0]?.address) {
-    if (this.doubts(connection)) return;
-    this.#dialer = undefined;
-    const known = this.#name?.known.map((it) => it.address) ?? [];
-    this.#failed = [...this.#failed.filter((it) => it !== address && known.includes(it)), address];
+  /** Makes later requests open new connections, to another address if there is one. Failures together count once. */
+  avoid(/** @type {Connection} */ connection) {
+    if (connection.dialer !== this.dialer) return;
+    this.dialer = { secureContext: this.dialer.secureContext };
+    const address = connection.address ?? this.#inOrder()[0]?.address;
+    this.#failed = [...this.#failed.filter((it) => it !== address && this.addresses.includes(it)), address];
   }
 
   /**
@@ -133,8 +111,8 @@ export class Endpoint {
    * @returns {Promise<number>}
    */
   timeToConnect(timeout) {
-    const host = this.#inOrder()[0]?.address ?? this.#url.hostname.replace(/^\[|\]$/g, '');
-    const socket = connect({ host, port: this.port, timeout, lookup: this.#lookup.bind(this, Infinity) }).unref();
+    const host = this.#inOrder()[0]?.address ?? this.#host;
+    const socket = net.connect({ host, port: this.port, timeout, lookup: this.#lookup.bind(this, Infinity) }).unref();
     const begun = performance.now();
     return new Promise((resolve) => {
       socket.on('connect', () => resolve(performance.now() - begun));

@@ -3,12 +3,11 @@ import { EventEmitter, once, setMaxListeners } from 'node:events';
 import { now } from './clock.js';
 import { isTemporary } from './errors.js';
 import { Hold } from './hold.js';
-import { renewCall } from './keeper.js';
 import { Lease } from './lease.js';
 import { CLOSE_GROUP, checkOptions } from './options.js';
 import { Place } from './place.js';
+import { claim, renewCall } from './renewal.js';
 import { unlessAborted } from './signals.js';
-import { first } from './transport.js';
 import { Turns } from './turns.js';
 import { millis } from './wire.js';
 
@@ -23,7 +22,7 @@ const [LEFT, KEPT] = ['LEFT', 'KEPT'];
 /** @typedef {{ number: number, hold: Hold, lease: Lease }} Shard */
 /**
  * @typedef {object} Plan
- * @property {{ duration: number, stopBefore: number, renewEvery: number, claimTimeout: number }} terms
+ * @property {{ duration: number, stopBefore: number, renewEvery: number }} terms
  * @property {{ holder: string, shards: number, drain?: string, reclaim?: boolean }} body
  * @property {boolean} guarded
  * @property {string} kind What the guard is told that the request is for.
@@ -157,16 +156,12 @@ export class ShardGroup {
    */
   async #claim(offers) {
     const { terms } = this.#plan;
-    let sent = now();
-    const path = () => {
-      sent = now();
-      return '/v1/renew';
-    };
-    const items = offers.map(({ token }) => ({ token }));
-    const call = renewCall(items, { path, attemptTimeoutMs: terms.claimTimeout, signal: this.#stopped.signal });
-    const answer = await first(this.#target.transport.run(call)).catch((error) => {
+    const { transport } = this.#target;
+    const call = renewCall(offers.map(({ token }) => ({ token })), { signal: this.#stopped.signal });
+    const answer = await claim(transport, call, terms.duration, transport.deadline()).catch((error) => {
       if (!isTemporary(error)) this.#stopped.abort(error);
     });
+    const sent = answer?.sent ?? now();
     for (const [at, { number, token }] of offers.entries()) {
       const renewed = answer?.results[at].renewed;
       const hold = Object.assign(new Hold(token, terms, sent, millis(renewed?.duration)), { number });

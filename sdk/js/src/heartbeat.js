@@ -6,6 +6,7 @@ import { misuse } from './errors.js';
 import { termsOf } from './hold.js';
 import { Lease } from './lease.js';
 import { checkOptions, HEARTBEAT, STOP_HEARTBEAT } from './options.js';
+import { rejoinDelay, renewalDelay } from './renewal-policy.js';
 import { link, sleep, unlessAborted } from './signals.js';
 import { delayOf } from './standing.js';
 import { quoted, warn } from './warnings.js';
@@ -46,7 +47,7 @@ export class Heartbeat {
     const renewEvery = options.renewEveryMs ?? durationMs / 4;
     const plan = planOf({ ...options, holder: options.holder || this.name, durationMs });
     if (!(renewEvery > 0)) throw misuse('renewEveryMs must be positive');
-    const interval = Math.min(renewEvery, durationMs / 3) * (1 + JITTER * (2 * Math.random() - 1));
+    const interval = renewalDelay(renewEvery, durationMs, JITTER, Math.random());
     // A heartbeat protects no work, so it needs almost no time to stop.
     plan.terms = termsOf(plan.terms.duration, Math.min(durationMs / 20, 250), interval);
     const body = { ...plan.body, retention: delayOf(options.retentionMs) };
@@ -62,7 +63,7 @@ export class Heartbeat {
       const request = { ...plan, kind: 'heartbeat', body: { ...body, reclaim }, onQueuedBehind };
       return acquire(namespace, this.name, request, signal);
     };
-    this.#running = this.#run(acquireOnce, Math.min(MAX_RETRY_DELAY_MS, durationMs / 10), signal).finally(unlink);
+    this.#running = this.#run(acquireOnce, durationMs, signal).finally(unlink);
     // `stop` and the status report the error.
     this.#running.catch(() => {});
   }
@@ -104,15 +105,15 @@ export class Heartbeat {
 
   /**
    * @param {(reclaim: boolean) => Promise<Lease>} acquire
-   * @param {number} retryDelayMs
+   * @param {number} durationMs
    * @param {AbortSignal} signal
    */
-  async #run(acquire, retryDelayMs, signal) {
+  async #run(acquire, durationMs, signal) {
     // A process whose name was taken over waits until the other one is gone, or the two would fight for ever.
     let isFenced = false;
     try {
       while (!signal.aborted) {
-        const lease = await this.#acquire(() => acquire(!isFenced), retryDelayMs, signal);
+        const lease = await this.#acquire(() => acquire(!isFenced), durationMs, signal);
         if (!lease) break;
         // Before the new grant, this release would have shown the node as having left.
         if (this.#lease?.signal.reason.reason === 'NOT_RENEWED') Lease.sendReport(this.#lease);
@@ -140,23 +141,26 @@ export class Heartbeat {
   /**
    * Tries until the lease is held. Returns nothing once the heartbeat is stopped, and throws for wrong settings.
    * @param {() => Promise<Lease>} acquire
-   * @param {number} retryDelayMs
+   * @param {number} durationMs
    * @param {AbortSignal} signal
    */
-  async #acquire(acquire, retryDelayMs, signal) {
-    for (let hasWarned = false; !signal.aborted; hasWarned = true) {
+  async #acquire(acquire, durationMs, signal) {
+    // An overload costs many leases at once, and their holders must not come back together.
+    const isRejoin = this.#lease?.signal.reason.reason === 'NOT_RENEWED';
+    for (let failures = 0; !signal.aborted; failures++) {
       try {
+        if (isRejoin) await sleep(rejoinDelay(durationMs, failures, Math.random()), signal);
+        else if (failures > 0) await sleep(Math.min(MAX_RETRY_DELAY_MS, durationMs / 10), signal);
         return await acquire();
       } catch (thrown) {
         if (signal.aborted) return;
         const error = Object(thrown);
         const isWrong = error.kind === 'misuse' || !error.kind;
-        if (isWrong || !hasWarned) {
+        if (isWrong || failures === 0) {
           warn(`the heartbeat of ${quoted(this.name)} ${isWrong ? 'has stopped' : 'retries'}: ${error.message}`);
         }
         if (isWrong) throw thrown;
         this.#set({ state: 'waiting', holder: '', error });
-        await sleep(retryDelayMs, signal).catch(() => {});
       }
     }
   }

@@ -1,14 +1,13 @@
 import { now } from './clock.js';
 import { LeaseLostError } from './errors.js';
+import { renewalDelay } from './renewal-policy.js';
 import { Reporter } from './report.js';
 import { millis } from './wire.js';
 
 /** The time for which a grant from the queue lasts without a renewal. */
-const CLAIM_TIME_MS = 2000;
+export const CLAIM_TIME_MS = 2000;
 /** The time that keeps the first renewal out of the way of the release of a short hold. */
 const CLAIM_DELAY_MS = 50;
-/** The time that lets three replicas be asked within CLAIM_TIME_MS. */
-const MAX_CLAIM_TIMEOUT_MS = 600;
 /** The ends that the program causes itself. Any other is a loss. */
 const OWN_ENDS = ['RELEASED', 'KEPT', 'WORK_FAILED', 'STILL_RUNNING'];
 /** After these, the cluster rejects renewals, but keeps the lease for its holder until the release or the deadline. */
@@ -17,9 +16,9 @@ export const AWAITING_RELEASE = ['PREEMPTED', 'REVOKED'];
 /** Returns the part of a duration that a holder may count on, although clocks run at different rates. */
 export const safeDuration = (duration) => duration - duration / 500 - 1;
 
-/** Returns the times of a hold. `claimTimeout` lets another replica be asked before a grant ends. */
+/** Returns the times of a hold. */
 export function termsOf(duration, stopBefore = duration / 3, renewEvery = (duration * 2) / 15) {
-  return { duration, stopBefore, renewEvery, claimTimeout: Math.min(renewEvery / 2, MAX_CLAIM_TIMEOUT_MS) };
+  return { duration, stopBefore, renewEvery };
 }
 
 /**
@@ -62,6 +61,7 @@ export class Hold {
     this.token = token;
     this.terms = terms;
     this.deadline = sent + safeDuration(duration);
+    this.interval = terms.renewEvery;
     /** The time of the next renewal, or Infinity while one is unanswered. */
     this.due = sent + terms.renewEvery;
     this.reporter.due = this.due;
@@ -85,7 +85,8 @@ export class Hold {
   renewed(at, sent, duration) {
     if (this.remaining(at) > 0) this.deadline = Math.max(this.deadline, sent + safeDuration(duration));
     this.failure = undefined;
-    this.reporter.due = sent + this.terms.renewEvery;
+    this.interval = renewalDelay(this.terms.renewEvery, duration || Infinity);
+    this.reporter.due = sent + this.interval;
     this.reporter.lastReason = '';
   }
 

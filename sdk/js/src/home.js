@@ -14,8 +14,7 @@ const CONNECT_TIMEOUT_MS = 1000;
  * Moves to the first of the nearest endpoints that answers, if a search is due. The kernel of a frozen replica still
  * accepts connections.
  * @param {import('./order.js').Order} order
- * @param {(endpoint: Endpoint, onAnswer: () => void) => Promise<boolean>} probe Tells whether a read is answered. It
- *   calls `onAnswer` before it gives its connection back, which is kept only once the client has moved.
+ * @param {(endpoint: Endpoint) => Promise<boolean>} probe Tells whether a read is answered.
  */
 export async function lookForHome(order, probe) {
   const ranked = order.beginSearch();
@@ -24,9 +23,8 @@ export async function lookForHome(order, probe) {
   const times = new Map();
   for (;;) {
     const home = await nearest(ranked, times);
-    const settle = () => order.endSearch(home, ranked.filter((it) => times.get(it) === Infinity));
-    if (!home || home === order.current) return settle();
-    if (await probe(home, settle)) return;
+    const isFound = !home || home === order.current || (await probe(home));
+    if (isFound) return order.endSearch(home, ranked.filter((it) => times.get(it) === Infinity));
     times.set(home, Infinity);
   }
 }

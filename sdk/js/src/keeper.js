@@ -1,6 +1,5 @@
 import { MAX_SLEEP_MS, now } from './clock.js';
-import { replicaError } from './errors.js';
-import { Renewal } from './renewal.js';
+import { renew, renewCall } from './renewal.js';
 import { described, quoted, warn } from './warnings.js';
 
 /** The time by which a renewal may be early, to share a message with others. */
@@ -13,18 +12,6 @@ export function batches(holds, at) {
   const soon = holds.filter((hold) => isSoon(hold) && hold.remaining(at) > 0);
   if (!soon.some((hold) => hold.due <= at)) return [];
   return Array.from({ length: Math.ceil(soon.length / MAX_BATCH) }, () => soon.splice(0, MAX_BATCH));
-}
-
-/** Prepares a renewal, whose results are one for each item. */
-export function renewCall(items, options) {
-  const check = ({ results = [] }) => {
-    if (results.length !== items.length) throw new Error(`${items.length} renewals got ${results.length} results`);
-    for (const { renewed, lost } of results) {
-      if (!renewed && !lost) throw new Error('a result says neither renewed nor lost');
-      if (renewed?.dataError) throw replicaError(renewed.dataError);
-    }
-  };
-  return { path: () => '/v1/renew', body: { items }, check, mayTakeReserved: true, ...options };
 }
 
 function warnOfLoss({ name, token }, { signal: { reason: loss } }) {
@@ -99,13 +86,7 @@ export class Keeper {
     this.#wakeAt = Infinity;
     // The next tick is planned first, so that no error below can end the renewals and the signals for good.
     if (this.#leases.size > 0) this.#wakeBy(at + MAX_SLEEP_MS);
-    for (const batch of batches([...this.#leases.keys()], at)) {
-      try {
-        this.#renew(batch);
-      } catch (error) {
-        for (const hold of batch) Object.assign(hold, { due: at + MAX_SLEEP_MS, failure: error });
-      }
-    }
+    for (const batch of batches([...this.#leases.keys()], at)) this.#renew(batch);
     for (const hold of this.#leases.keys()) {
       const left = hold.remaining(at);
       if (left > 0) this.#wakeBy(Math.min(hold.due, at + left, at + MAX_SLEEP_MS));
@@ -118,21 +99,33 @@ export class Keeper {
     this.setReferenced(false, hold);
   }
 
-  #renew(batch) {
+  async #renew(batch) {
     const begun = now();
-    for (const hold of batch) {
-      hold.due = Infinity;
-      hold.reporter.sent ??= begun;
-    }
-    const call = renewCall(batch.map(({ token }) => ({ token })));
-    const apply = ({ sent, results }) => {
+    const onTrouble = (failure) => {
+      for (const hold of batch) {
+        hold.failure = failure;
+        hold.reporter.lastReason = failure.reason || hold.reporter.lastReason;
+      }
+    };
+    try {
+      for (const hold of batch) {
+        hold.due = Infinity;
+        hold.reporter.sent ??= begun;
+      }
+      const call = renewCall(batch.map(({ token }) => ({ token })), { isBackground: true });
+      const left = Math.min(...batch.map((hold) => hold.remaining(begun)));
+      const interval = Math.min(...batch.map((hold) => hold.interval));
+      const timeLeft = (at) => Math.max(...batch.map((hold) => hold.remaining(at)));
+      const { sent, results } = await renew(this.#transport, call, { left, interval, timeLeft, onTrouble });
       for (const [index, hold] of batch.entries()) {
         hold.apply(results[index], sent);
         hold.reporter.sent = undefined;
-        hold.due = sent + hold.terms.renewEvery;
-        this.#wakeBy(Math.min(hold.due, sent + MAX_SLEEP_MS));
+        hold.due = sent + hold.interval;
       }
-    };
-    new Renewal(this.#transport, batch, call, apply).advance();
+    } catch (error) {
+      onTrouble(error);
+      for (const hold of batch) hold.due = now() + Math.min(hold.interval / 10, MAX_SLEEP_MS);
+    }
+    for (const hold of batch) if (!hold.signal.aborted) this.#wakeBy(hold.due);
   }
 }

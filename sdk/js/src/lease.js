@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { now } from './clock.js';
 import { LeaseLostError, misuse, rejectionOf, TenureError } from './errors.js';
-import { renewCall } from './keeper.js';
 import { ABORTABLE, checkOptions, dueTimeOf, RELEASE } from './options.js';
+import { renewCall } from './renewal.js';
 import { jsonOf, reporters } from './report.js';
 import { checkResult, results, SUCCESS } from './result.js';
 import { checkedBy, delayed, link, unlessAborted } from './signals.js';

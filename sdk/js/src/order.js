@@ -1,5 +1,5 @@
 // Keeps the order in which a client tries the replicas. See docs/contributing/sdk-rules.md.
-import { now } from './clock.js';
+import { now, randomDelay } from './clock.js';
 
 /** @typedef {import('./endpoint.js').Endpoint} Endpoint */
 
@@ -7,8 +7,6 @@ import { now } from './clock.js';
 const FIRST_SEARCH_MS = { least: 1000, most: 5000 };
 const LATER_SEARCH_MS = { least: 30_000, most: 60_000 };
 
-/** @param {{ least: number, most: number }} bounds */
-const randomTime = ({ least, most }) => now() + least + Math.random() * (most - least);
 /** @type {(one: Endpoint, other: Endpoint) => number} */
 const byRank = (one, other) => one.rank - other.rank;
 
@@ -20,15 +18,15 @@ export class Order {
   /** @type {Endpoint | undefined} That of the standby connection, which follows the one in use until it fails. */
   #preferred;
   /** The time of the next search. It is infinite from a search until a failure. */
-  #searchDue = randomTime(FIRST_SEARCH_MS);
+  #searchDue = now() + randomDelay(FIRST_SEARCH_MS);
   #onChange;
 
   /**
    * @param {Endpoint[]} endpoints
    * @param {() => void} onChange
    */
-  constructor([first, ...others], onChange) {
-    this.endpoints = [first, ...others.sort(byRank)];
+  constructor(endpoints, onChange) {
+    this.endpoints = endpoints.toSorted(byRank);
     this.#onChange = onChange;
   }
 
@@ -51,10 +49,11 @@ export class Order {
   /**
    * Prefers all other endpoints to one that has failed.
    * @param {Endpoint} endpoint
+   * @param {Endpoint} [next] The one to go on with.
    */
-  avoid(endpoint) {
+  avoid(endpoint, next = endpoint === this.current ? undefined : this.current) {
     this.#markFailed(endpoint);
-    this.#sort(endpoint === this.current ? undefined : this.current);
+    this.#sort(next);
   }
 
   /**
@@ -98,7 +97,7 @@ export class Order {
   #markFailed(endpoint) {
     if (endpoint === this.#preferred) this.#preferred = undefined;
     this.#failed = [...this.#failed.filter((it) => it !== endpoint), endpoint];
-    this.#searchDue = randomTime(LATER_SEARCH_MS);
+    this.#searchDue = now() + randomDelay(LATER_SEARCH_MS);
   }
 
   /** @param {Endpoint} [first] */

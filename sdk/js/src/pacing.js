@@ -10,17 +10,12 @@ const SHORT_ATTEMPTS = 6;
 export const SHORT_TIMEOUT_MS = 1000;
 /** New streams begin with short attempts too, for this long after such a break or until a slow response. */
 const SHORT_PERIOD_MS = 30_000;
-/** Behind one address, a renewal gets more hedges if the previous one was answered within this time. */
-const FAST_RENEWAL_MS = 1000;
-export const USUAL_HEDGES = 2;
-const MAX_HEDGES = 10;
-const MIN_HEDGE_SPACING_MS = 100;
 /** The delays that follow from the time that a lease has left stay within these bounds. */
 const MIN_URGENT_DELAY_MS = 10;
 const MAX_URGENT_DELAY_MS = 250;
 
 /**
- * Returns the longest wait for a retry or for the name server.
+ * Returns the longest wait for the name server.
  * @param {number} left The time that a renewal had left when it was first sent.
  */
 export function maxBackoff(left) {
@@ -36,28 +31,6 @@ export function nextAddressDelay(left) {
 }
 
 /**
- * Tells whether a response time suggests a busy cluster, which dense hedges would only load further.
- * @param {number} took
- * @param {number} interval
- */
-export function isRenewalSlow(took, interval) {
-  return took > Math.min(FAST_RENEWAL_MS, interval);
-}
-
-/**
- * Returns the times of the hedges of a renewal, counted from its first attempt.
- * @param {number} interval
- * @param {number} left
- * @param {boolean} isDense
- */
-export function hedgeDelays(interval, left, isDense) {
-  const first = left / 2;
-  const spacing = Math.max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING_MS);
-  const dense = Array.from({ length: MAX_HEDGES }, (_, number) => first + number * spacing).filter((it) => it < left);
-  return isDense && dense.length > USUAL_HEDGES ? dense : [first, 1.5 * Math.max(first, interval)];
-}
-
-/**
  * Returns the times of the hedges of an attempt to release, counted from that attempt.
  * @param {number} timeout
  * @param {boolean} isDense
@@ -67,20 +40,8 @@ export function releaseHedges(timeout, isDense) {
   return delays.filter((delay) => isDense && delay < timeout);
 }
 
-/**
- * Tells whether the only reachable endpoint gets another attempt.
- * @param {number} pending
- * @param {number} silence The age of its newest attempt.
- * @param {number} left
- * @param {boolean} wasSlow
- */
-export function isFallbackDue(pending, silence, left, wasSlow) {
-  return pending <= (wasSlow ? 1 : MAX_HEDGES) && silence >= Math.max(left / MAX_HEDGES, MIN_HEDGE_SPACING_MS);
-}
-
 /** What a client has recently seen of response times. */
 export class Latency {
-  wasRenewalSlow = false;
   silences = 0;
   shortUntil = -Infinity;
   #lastSilence = -Infinity;
@@ -102,35 +63,26 @@ const MAX_MISSES = 8;
 export class Pace {
   /** True if a replica without a quorum has ended the stream, which is then retried beyond its timeout. */
   wasShed = false;
+  /** True if the attempt looks for another replica behind the only address. */
+  isShort = false;
   #misses = 0;
   #latency;
-  #own;
   #sent = 0;
   #timeout = 0;
-  #silences = 0;
-  #shortAttempts = 0;
-  #isShort = false;
+  #shortAttempts;
   #openedFast = false;
   #hasWorked = false;
 
   /**
    * @param {Latency} latency
    * @param {number} requestTimeout
-   * @param {number} [own] The attempt timeout of a claim, which goes by its own silences.
+   * @param {number} streamAt The time at which the call begins if it is a stream, and else Infinity.
    */
-  constructor(latency, requestTimeout, own) {
+  constructor(latency, requestTimeout, streamAt) {
     this.#latency = latency;
-    this.#own = own;
+    this.#shortAttempts = streamAt < latency.shortUntil ? SHORT_ATTEMPTS : 0;
     /** The attempt timeout of the client. */
     this.usual = Math.min(requestTimeout / 3, ATTEMPT_TIMEOUT_MS);
-  }
-
-  /**
-   * Prepares the first attempt of a stream.
-   * @param {number} at
-   */
-  openStream(at) {
-    if (at < this.#latency.shortUntil) this.#shortAttempts = SHORT_ATTEMPTS;
   }
 
   /**
@@ -139,15 +91,11 @@ export class Pace {
    * @param {number} deadline
    * @param {number} round Each round through the replicas allows more time.
    */
-  begin(at, deadline, round) {
-    let timeout = Math.min((this.#own ?? this.usual) * round, ATTEMPT_TIMEOUT_MS);
-    this.#isShort = this.#shortAttempts > 0;
-    if (this.#isShort) {
-      this.#shortAttempts--;
-      timeout = Math.min(timeout, SHORT_TIMEOUT_MS);
-    } else if ((this.#own ? this.#silences : this.#latency.silences) >= SILENCES_UNTIL_SLOW) {
-      timeout = Math.max(timeout, 2 * this.usual);
-    }
+  begin(at, deadline, round, first = this.usual) {
+    this.isShort = this.#shortAttempts-- > 0;
+    const isSlow = !this.isShort && first >= this.usual && this.#latency.silences >= SILENCES_UNTIL_SLOW;
+    const longest = this.isShort ? SHORT_TIMEOUT_MS : ATTEMPT_TIMEOUT_MS;
+    const timeout = Math.max(Math.min(first * round, longest), isSlow ? 2 * this.usual : 0);
     // A stream must outlast the change to slow responses, so its last attempt is not cut short.
     const left = Math.max(deadline - at, this.#hasWorked ? 2 * this.usual : 0);
     [this.#sent, this.#timeout] = [at, Math.max(Math.min(timeout, left), 1)];
@@ -159,7 +107,7 @@ export class Pace {
    * @param {number} at
    */
   answered(at) {
-    [this.#openedFast, this.#silences] = [at - this.#sent <= FAST_OPEN_MS, 0];
+    this.#openedFast = at - this.#sent <= FAST_OPEN_MS;
     if (at - this.#sent > SHORT_TIMEOUT_MS) this.#latency.shortUntil = -Infinity;
     if (at - this.#sent < this.usual) this.#latency.silences = 0;
   }
@@ -181,10 +129,9 @@ export class Pace {
       this.#shortAttempts = hasOneAddress && this.#openedFast ? SHORT_ATTEMPTS : 0;
       if (this.#shortAttempts > 0) this.#latency.shortUntil = at + SHORT_PERIOD_MS;
     } else if (error.reason) this.answered(at);
-    else if (this.#isShort) return isSilent && this.#hasWorked;
-    else if (isSilent && error.kind === 'outcome_unknown') {
-      this.#silences++;
-      if (this.#timeout >= this.usual) this.#latency.noteSilence(this.#sent, at);
+    else if (this.isShort) return isSilent && this.#hasWorked;
+    else if (isSilent && error.kind === 'outcome_unknown' && this.#timeout >= this.usual) {
+      this.#latency.noteSilence(this.#sent, at);
     }
     return heard;
   }

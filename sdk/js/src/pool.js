@@ -1,17 +1,24 @@
-// Keeps the idle connections of a client, which lead to the current endpoint. While there are holds, the last one is
-// reserved for renewals. It stays even if the client has left its endpoint, until there is a better one: the call that
-// has failed there may have lacked a descriptor, and then no other connection can be made.
+// Keeps the connections of a client that no attempt uses. The idle ones lead to the current endpoint. While there are
+// holds, the last one is reserved for renewals. It stays even if the client has left its endpoint, until there is a
+// better one: the call that has failed there may have lacked a descriptor, and then no other connection can be made.
 
 /** @typedef {import('./endpoint.js').Endpoint} Endpoint */
 /** @typedef {import('./connection.js').Connection} Connection */
 
 const MAX_IDLE = 16;
+const MAX_PARKED = 4;
+const MAX_UNUSED_MS = 30_000;
+
+/** @type {(connections: Connection[], isUnwanted: (connection: Connection, at: number) => unknown) => Connection[]} */
+const closeIf = (connections, isUnwanted) => connections.filter((it, at) => (isUnwanted(it, at) ? it.close() : true));
 
 export class Pool {
   /** The number of holds that last. */
   holds = 0;
   /** @type {Connection[]} The newest is last. */
   #idle = [];
+  /** @type {Connection[]} Those of attempts that were given up. The ones that are idle again are the spares. */
+  #parked = [];
   #current;
   #isClosed = false;
 
@@ -26,58 +33,67 @@ export class Pool {
     return this.#idle.at(-1)?.endpoint;
   }
 
-  /**
-   * Returns an idle connection, or one that is still to be made.
-   * @param {Endpoint} endpoint
-   * @param {{ mayTakeReserved?: boolean, leftMs?: number }} call
-   */
-  take(endpoint, { mayTakeReserved, leftMs }) {
+  get spares() {
+    return this.#parked.filter((it) => it.isIdle && !it.endpoint.hasOldCertificates(it));
+  }
+
+  /** Returns an idle connection or a spare, if there is one. */
+  take(/** @type {Endpoint} */ endpoint, mayTakeReserved = false) {
     endpoint.readCertificates();
     const isOpen = this.reserved === endpoint && (this.#idle.length > 1 || this.holds === 0 || mayTakeReserved);
-    return (isOpen && this.#idle.pop()) || endpoint.newConnection(leftMs);
+    if (isOpen) return this.#idle.pop();
+    return this.takeSpares(this.spares.filter((it) => it.endpoint === endpoint).slice(-1))[0];
   }
 
-  /**
-   * Takes back the connection of an attempt, once its response has ended.
-   * @param {Connection} connection
-   */
-  put(connection) {
-    connection.whenIdle(() => {
-      this.#idle.push(connection);
-      this.prune();
-    });
+  /** Gives up some spares, or all. */
+  takeSpares(spares = this.spares) {
+    this.#parked = this.#parked.filter((it) => !spares.includes(it));
+    // The failure of its attempt no longer counts against a spare.
+    for (const spare of spares) Object.assign(spare, { dialer: spare.endpoint.dialer }).expireIn();
+    return spares;
   }
 
-  /**
-   * Closes all connections to an endpoint.
-   * @param {Endpoint} endpoint
-   */
-  drop(endpoint) {
-    this.#closeIf((it) => it.endpoint === endpoint);
+  /** Takes back the connection of an attempt, once its response has ended. */
+  put(/** @type {Connection} */ connection) {
+    if (!connection.isIdle) return void connection.socket.once('free', () => this.put(connection));
+    connection.expireIn(MAX_UNUSED_MS);
+    this.#idle.push(connection);
+    // The client may be about to move to the endpoint that has responded.
+    setImmediate(() => this.prune());
   }
 
-  /** Closes the idle connections, and keeps none from now on. */
+  /** Lets the handshake or the response of an attempt go on without it. */
+  park(/** @type {Connection} */ connection) {
+    connection.expireIn(MAX_UNUSED_MS);
+    connection.socket.unref();
+    // A socket that is still connecting has cost the replica nothing, and would keep the process alive.
+    const open = closeIf([...this.#parked, connection], ({ socket }) => socket.destroyed || socket.connecting);
+    this.#parked = closeIf(open, (_, at) => this.#isClosed || at >= MAX_PARKED);
+  }
+
+  abandonHandshakes() {
+    this.#parked = closeIf(this.#parked, (it) => it.isOpening);
+  }
+
+  /** Closes the idle connections to an endpoint. */
+  drop(/** @type {Endpoint} */ endpoint) {
+    this.#idle = closeIf(this.#idle, (it) => it.endpoint === endpoint);
+  }
+
+  /** Closes all connections, and keeps none from now on. */
   close() {
     this.#isClosed = true;
+    this.#parked = closeIf(this.#parked, Boolean);
     this.prune();
   }
 
-  /** Closes the connections that are of no more use. */
+  /** Closes the idle connections that are of no more use. */
   prune() {
-    this.#closeIf((it) => this.#isClosed || !it.isIdle || it.endpoint.hasOldCertificates(it));
-    /** @param {Connection} connection */
-    const isGood = (connection) => connection.endpoint === this.#current() && !connection.endpoint.doubts(connection);
-    const spared = this.holds > 0 && !this.#idle.some(isGood) ? this.#idle.at(-1) : undefined;
-    this.#closeIf((it) => it !== spared && !isGood(it));
-    if (this.#idle.length > MAX_IDLE) this.#idle.shift()?.close();
-  }
-
-  /** @param {(connection: Connection) => boolean} isUnwanted */
-  #closeIf(isUnwanted) {
-    this.#idle = this.#idle.filter((connection) => {
-      const closes = isUnwanted(connection);
-      if (closes) connection.close();
-      return !closes;
-    });
+    const open = closeIf(this.#idle, (it) => this.#isClosed || !it.isIdle || it.endpoint.hasOldCertificates(it));
+    // Each endpoint has its own dialer, and a failure replaces it.
+    const isGood = (/** @type {Connection} */ it) => it.dialer === this.#current().dialer;
+    const kept = this.holds > 0 && !open.some(isGood) ? open.at(-1) : undefined;
+    this.#idle = closeIf(open, (it) => it !== kept && !isGood(it));
+    while (this.#idle.length > MAX_IDLE) this.#idle.shift()?.close();
   }
 }

@@ -1,156 +1,111 @@
-// Renews a batch of holds with a hedged request. See docs/contributing/sdk-rules.md.
-import { setMaxListeners } from 'node:events';
+// Sends the attempts of a renewal or claim as the renewal policy decides, and tells it how they end.
 import { MAX_SLEEP_MS, now } from './clock.js';
-import { TenureError } from './errors.js';
-import { hedgeDelays, isFallbackDue, isRenewalSlow, maxBackoff, USUAL_HEDGES } from './pacing.js';
+import { isTemporary, replicaError, TenureError } from './errors.js';
+import { CLAIM_TIME_MS } from './hold.js';
+import { Load, Race, Schedule } from './renewal-policy.js';
+import { first } from './transport.js';
 
-/** @typedef {import('./endpoint.js').Endpoint} Endpoint */
-/** @typedef {import('./hold.js').Hold} Hold */
-/** @typedef {import('./transport.js').Route} Route */
-/** @typedef {{ sent: number, results: object[] }} Answer */
+/** The longest duration of a lease. A claim may have no deadline. */
+const MAX_ATTEMPT_MS = 24 * 3600 * 1000;
+
+/** @typedef {import('./transport.js').Transport} Transport */
+/** @typedef {{ sent: number, results: Untyped[] }} Answer The first response, and the time of its attempt. */
 /**
- * @typedef {object} Lane A series of attempts, of which each replaces one that has failed.
- * @property {Route} [route]
- * @property {Endpoint} [fallback] The only reachable endpoint, if the lane is a single attempt there.
- * @property {number} sent
- * @property {number} due The time of the next attempt, or Infinity while one is unanswered.
+ * @typedef {object} Plan
+ * @property {number} left The time within which the request should succeed.
+ * @property {number} interval
+ * @property {(at: number) => number} timeLeft Returns the time for which a response is still of use.
+ * @property {(failure: TenureError) => void} [onTrouble] Is told why there is no response yet.
  */
 
-export class Renewal {
-  #transport;
-  #holds;
-  #call;
-  #onAnswer;
-  /** The times at which further lanes begin. */
-  #hedges;
-  #interval;
-  /** The longest time between the sending of an attempt that fails at once and that of the next. */
-  #pause;
-  /** @type {Lane[]} */
-  #lanes = [{ sent: 0, due: -Infinity }];
-  /** @type {Map<Endpoint, boolean>} True for the endpoints whose last attempt could not connect. */
-  #unreachable = new Map();
-  #ended = new AbortController();
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #timer;
-
-  /**
-   * @param {import('./transport.js').Transport} transport
-   * @param {Hold[]} holds
-   * @param {import('./transport.js').Call} call
-   * @param {(answer: Answer) => void} onAnswer Gets the first answer, unless all holds are over before.
-   */
-  constructor(transport, holds, call, onAnswer) {
-    const at = now();
-    const interval = Math.min(...holds.map((hold) => hold.terms.renewEvery));
-    const left = Math.min(...holds.map((hold) => hold.remaining(at)));
-    this.#transport = transport;
-    this.#holds = holds;
-    this.#call = { ...call, signal: this.#ended.signal, isBackground: true, leftMs: left };
-    this.#onAnswer = onAnswer;
-    this.#hedges = hedgeDelays(interval, left, transport.hedgesDensely).map((delay) => at + delay);
-    setMaxListeners(0, this.#ended.signal);
-    this.#interval = interval;
-    this.#pause = Math.min(interval / 10, maxBackoff(left));
-  }
-
-  /** Sends the attempts that are due, and goes on by itself. */
-  advance() {
-    clearTimeout(this.#timer);
-    const at = now();
-    const left = Math.max(...this.#holds.map((hold) => hold.remaining(at)));
-    if (left === 0) return this.#ended.abort();
-    if (at >= this.#hedgeDue()) {
-      const message = `${this.#lanes[0].route?.endpoint.label}: the replica did not respond in time`;
-      this.#noteFailure(new TenureError('outcome_unknown', message));
-      this.#hedges.shift();
-      // Further lanes would only multiply the retries of attempts that fail at once.
-      const isRetrying = this.#lanes.some((lane) => lane.due !== Infinity);
-      if (this.#lanes.length <= USUAL_HEDGES || !isRetrying) this.#lanes.push({ sent: at, due: at });
+/** Prepares a renewal, whose results are one for each item. */
+export function renewCall(/** @type {object[]} */ items, /** @type {object} */ options) {
+  const check = (/** @type {Untyped} */ { results = [] }) => {
+    if (results.length !== items.length) throw new Error(`${items.length} renewals got ${results.length} results`);
+    for (const { renewed, lost } of results) {
+      if (!renewed && !lost) throw new Error('a result says neither renewed nor lost');
+      if (renewed?.dataError) throw replicaError(renewed.dataError);
     }
-    for (const lane of this.#lanes) if (at >= lane.due) this.#send(lane, Math.max(left, 1));
-    const wakeAt = Math.min(at + MAX_SLEEP_MS, this.#hedgeDue(), ...this.#lanes.map((lane) => lane.due));
-    this.#timer = setTimeout(() => this.advance(), Math.max(Math.ceil(wakeAt - at), 1));
-    Object(this.#timer).unref();
-  }
+  };
+  return { path: () => '/v1/renew', body: { items }, check, mayTakeReserved: true, ...options };
+}
 
-  /** Returns the time of the next hedge. Attempts that fail at once are not silent, and so put it off. */
-  #hedgeDue() {
-    const oldest = Math.min(...this.#lanes.filter((lane) => lane.due === Infinity).map((lane) => lane.sent));
-    return Math.max(this.#hedges[0] ?? Infinity, oldest + this.#pause);
-  }
+/**
+ * Renews grants of a duration for the first time. They stand still in an outage, so it goes on until the deadline.
+ * @type {(transport: Transport, call: import('./transport.js').Call, duration: number, end: number) => Promise<Answer>}
+ */
+export const claim = (transport, call, duration, end) =>
+  renew(transport, call, { left: Math.min(duration, CLAIM_TIME_MS), interval: 0, timeLeft: (at) => end - at });
 
-  /** @param {unknown} failure */
-  #noteFailure(failure) {
-    for (const hold of this.#holds) {
-      hold.failure = failure;
-      hold.reporter.lastReason = Object(failure).reason || hold.reporter.lastReason;
-    }
-  }
+/**
+ * Rejects once no response can help, and with a refusal unless another attempt is open.
+ * @type {(transport: Transport, call: import('./transport.js').Call, plan: Plan) => Promise<Answer>}
+ */
+export async function renew(transport, call, { left, interval, timeLeft, onTrouble }) {
+  const { order, pool } = transport;
+  const schedule = new Schedule(now(), left, interval, transport.load);
+  /** @type {Race<import('./endpoint.js').Endpoint>} */
+  const race = new Race();
+  /** @type {{ route: import('./transport.js').Route, stop: AbortController }[]} In the order of the race. */
+  const open = [];
+  /** @type {{ answer?: Answer, refusal?: unknown, failure?: TenureError, wake?: () => void }} */
+  const news = {};
+  const wake = () => news.wake?.();
+  const silence = () => `${open[0]?.route.endpoint.label ?? order.current.label}: the replica did not respond in time`;
 
-  /**
-   * @param {Lane} lane
-   * @param {number} timeoutMs
-   */
-  async #send(lane, timeoutMs) {
-    const { order } = this.#transport;
-    const endpoint = lane.fallback ?? this.#choose(lane);
+  /** @type {(endpoint: import('./endpoint.js').Endpoint, timeoutMs: number) => Promise<void>} */
+  const send = async (endpoint, timeoutMs) => {
     // The connection and the address of a silent attempt may be to blame.
-    for (const { route, due } of this.#lanes) {
-      if (route?.endpoint === endpoint && due === Infinity) this.#transport.disconnect(route);
-    }
-    const leads = endpoint !== order.current;
-    lane.route = { endpoint, isRenewal: true };
-    Object.assign(lane, { sent: now(), due: Infinity });
+    for (const { route } of open) if (route.endpoint === endpoint) transport.disconnect(route);
+    const [sent, leads, stop] = [now(), endpoint !== order.current, new AbortController()];
+    /** @type {import('./transport.js').Route} */
+    const route = { endpoint, isRenewal: true, leftMs: left };
+    open.push({ route, stop });
     try {
-      for await (const { results } of this.#transport.attempt(this.#call, timeoutMs, lane.route)) {
-        if (this.#ended.signal.aborted) return;
-        if (leads) order.follow(endpoint);
-        for (const { route } of this.#lanes) if (route) route.isDetached = true;
-        this.#transport.latency.wasRenewalSlow = isRenewalSlow(now() - lane.sent, this.#interval);
-        this.#onAnswer({ sent: lane.sent, results });
-        this.#transport.standby?.renewed(endpoint, lane.route.announcement);
-        break;
-      }
-      clearTimeout(this.#timer);
-      this.#ended.abort();
+      const messages = transport.attempt({ ...call, signal: stop.signal }, timeoutMs, route);
+      const { results, overloaded } = await first(messages);
+      if (leads) order.follow(endpoint);
+      news.answer ??= { sent, results };
+      transport.load = Load.ofResponse(now(), sent, schedule, overloaded);
+      transport.standby.renewed(Object(route.connection));
     } catch (error) {
-      if (this.#ended.signal.aborted) return;
-      this.#noteFailure(error);
-      // Clients that have lost the same replica come back at different times.
-      lane.due = lane.sent + (lane.route.blamesStandby ? 0 : (this.#pause * (1 + Math.random())) / 2);
-      if (lane.fallback) this.#lanes = this.#lanes.filter((it) => it !== lane);
-      const { kind, reason } = Object(error);
-      this.#unreachable.set(endpoint, kind === 'not_applied' && !reason);
-      if (this.#unreachable.get(endpoint)) this.#fallBack();
-      this.advance();
+      if (stop.signal.aborted) return;
+      const [attempt, failure] = [open.findIndex((it) => it.route === route), Object(error)];
+      open.splice(attempt, 1);
+      const how = { hasConnected: Boolean(route.isSent), retryAfter: failure.retryAfterMs };
+      race.failed(now(), schedule, attempt, how, Math.random());
+      news.failure = failure;
+      if (!isTemporary(failure) && open.length === 0) news.refusal = failure;
     }
-  }
+    wake();
+  };
 
-  /** Adds a lane for the only reachable endpoint, if that has been silent for long enough. */
-  #fallBack() {
-    const { order, latency } = this.#transport;
-    const reachable = order.endpoints.filter((it) => !this.#unreachable.get(it));
-    const silent = this.#lanes.filter((lane) => lane.due === Infinity && lane.route?.endpoint === reachable[0]);
-    if (reachable.length !== 1 || silent.length === 0) return;
-    const at = now();
-    const left = Math.max(...this.#holds.map((hold) => hold.remaining(at)));
-    if (isFallbackDue(silent.length, at - Math.max(...silent.map((lane) => lane.sent)), left, latency.wasRenewalSlow)) {
-      this.#lanes.push({ sent: at, due: at, fallback: reachable[0] });
+  // The reserved connection may lead to an endpoint that another call has left.
+  const reserved = order.endpoints.filter((it) => it === pool.reserved);
+  call.signal?.addEventListener('abort', wake);
+  try {
+    for (let end = Infinity; !news.answer; ) {
+      call.signal?.throwIfAborted();
+      if (news.refusal) throw news.refusal;
+      const at = now();
+      end = Math.min(end, at + timeLeft(at));
+      const step = race.step(at, schedule, end, [...new Set([...reserved.splice(0), ...order.endpoints])]);
+      if (!step) throw new TenureError('outcome_unknown', news.failure?.message ?? silence(), Object(news.failure));
+      if ('send' in step) send(step.send, Math.min(Math.ceil(end - at), MAX_ATTEMPT_MS));
+      else {
+        const timer = Object(setTimeout(wake, Math.min(Math.ceil(step.wait - at), MAX_SLEEP_MS)));
+        if (call.isBackground) timer.unref();
+        await new Promise((resolve) => Object.assign(news, { wake: resolve }));
+        clearTimeout(timer);
+        if (!news.answer) onTrouble?.(news.failure ?? new TenureError('outcome_unknown', silence()));
+      }
     }
-  }
-
-  /**
-   * Returns the first of the endpoints that the fewest other lanes have.
-   * @param {Lane} lane
-   * @returns {Endpoint}
-   */
-  #choose(lane) {
-    const { order, pool } = this.#transport;
-    const reserved = this.#lanes[0].route ? undefined : pool.reserved;
-    if (reserved && order.endpoints.includes(reserved)) return reserved;
-    /** @param {Endpoint} endpoint */
-    const taken = (endpoint) => this.#lanes.filter((it) => it !== lane && it.route?.endpoint === endpoint).length;
-    return order.endpoints.toSorted((one, other) => taken(one) - taken(other))[0];
+    return news.answer;
+  } finally {
+    call.signal?.removeEventListener('abort', wake);
+    for (const { route, stop } of open) {
+      Object.assign(route, { isGivenUp: !call.signal?.aborted, isDetached: Boolean(news.answer) });
+      stop.abort();
+    }
   }
 }

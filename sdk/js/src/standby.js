@@ -3,21 +3,21 @@
 // never counts against an endpoint.
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
+import { randomDelay } from './clock.js';
+import { sleep } from './signals.js';
 
 /** @typedef {import('./endpoint.js').Endpoint} Endpoint */
 /** @typedef {import('./connection.js').Connection} Connection */
-/** @typedef {{ least: number, most: number }} Bounds */
+/** @typedef {import('./clock.js').Bounds} Bounds */
 
-export const STANDBY_HEADER = 'tenure-standby';
 /** The delay after the first announced renewal. A short-lived command ends before it. */
 const FIRST_DELAY_MS = { least: 2000, most: 10_000 };
 /** The delay before a later try, which keeps the handshakes of new standbys out of a failover. */
 const LATER_DELAY_MS = { least: 30_000, most: 60_000 };
+const SPARE_DELAY_MS = { least: 1000, most: 2000 };
 const MAX_DOUBLINGS = 4;
 const REFRESH_DELAY_MS = { least: 60_000, most: 120_000 };
 const MARK_TIMEOUT_MS = 5000;
-/** The standby outlasts the time between two markings, and is not probed every second. */
-const AGENT_OPTIONS = { timeout: REFRESH_DELAY_MS.most + MARK_TIMEOUT_MS, keepAliveMsecs: 30_000 };
 const MAX_PER_PROCESS = 4096;
 const PER_PROCESS_IF_UNKNOWN = 128;
 
@@ -75,18 +75,13 @@ function descriptorLimit() {
   }
 }
 
-/**
- * @param {Endpoint} endpoint
- * @param {string} announced
- */
-function provesDirect(endpoint, announced) {
-  return endpoint.isSecure && isDirect(announced, endpoint.addresses, endpoint.port);
+/** Returns the announcement of the last response if that proves a direct TLS connection, and else an empty text. */
+function directAnnouncement(/** @type {Connection} */ { endpoint, announcement }) {
+  return endpoint.isSecure && isDirect(announcement, endpoint.addresses, endpoint.port) ? announcement : '';
 }
 
 export class Standby {
-  #order;
-  #pool;
-  #headers;
+  #transport;
   /** The announcement of the last renewal. It is empty unless that has proved a direct connection. */
   #inUse = '';
   /** @type {Connection | undefined} It is idle unless it is being marked. */
@@ -97,59 +92,67 @@ export class Standby {
   #rejections = 0;
   /** @type {ReturnType<typeof setTimeout> | undefined} It stays set for as long as a standby is wanted. */
   #timer;
-  #isClosed = false;
+  #isOff;
 
   /**
-   * @param {import('./order.js').Order} order
-   * @param {import('./pool.js').Pool} pool
-   * @param {string} userAgent
+   * @param {import('./transport.js').Transport} transport
+   * @param {boolean} isOn
    */
-  constructor(order, pool, userAgent) {
-    this.#order = order;
-    this.#pool = pool;
-    this.#headers = { 'User-Agent': userAgent, [STANDBY_HEADER]: 'keep' };
+  constructor(transport, isOn) {
+    this.#transport = transport;
+    this.#isOff = !isOn;
   }
 
-  /**
-   * Notes the response to a renewal.
-   * @param {Endpoint} endpoint
-   * @param {string} [announced]
-   */
-  renewed(endpoint, announced = '') {
-    this.#inUse = announced && provesDirect(endpoint, announced) ? announced : '';
+  /** Notes the response to a renewal. If the load is light, a spare becomes the standby, and the others end. */
+  renewed(/** @type {Connection} */ used) {
+    const { order, pool, load } = this.#transport;
+    this.#inUse = directAnnouncement(used);
     const idle = this.#isMarking ? undefined : this.#connection;
-    if (idle && (idle.endpoint === endpoint || !this.#isUsable(idle))) this.#discard();
+    if (idle && (idle.endpoint === used.endpoint || !this.#isUsable(idle))) this.#discard();
+    for (const spare of load.isLight ? pool.takeSpares() : []) {
+      if (this.#isWanted && order.endpoints.indexOf(spare.endpoint) > 0 && this.#hasRoom) {
+        this.#adopt(spare);
+        order.prefer(spare.endpoint);
+        this.#plan(SPARE_DELAY_MS);
+      } else spare.close();
+    }
     if (!this.#timer && this.#isWanted) this.#plan(FIRST_DELAY_MS);
   }
 
-  /**
-   * Returns the standby, if it leads to this endpoint and is open.
-   * @param {Endpoint} endpoint
-   */
-  take(endpoint) {
+  /** Returns the standby, if it leads to this endpoint and is open. */
+  take(/** @type {Endpoint} */ endpoint) {
     const idle = this.#isMarking ? undefined : this.#connection;
     return idle?.endpoint === endpoint && this.#isUsable(idle) ? this.#end() : undefined;
   }
 
   close() {
-    this.#isClosed = true;
+    this.#isOff = true;
     this.#discard();
   }
 
   get #isWanted() {
-    return !this.#isClosed && this.#inUse !== '' && this.#pool.holds > 0 && this.#order.endpoints.length > 1;
+    const { order, pool } = this.#transport;
+    return !this.#isOff && this.#inUse !== '' && pool.holds > 0 && order.endpoints.length > 1;
   }
 
-  /** @param {Connection} connection */
-  #isUsable(connection) {
-    const { endpoint } = connection;
-    return connection.isIdle && !endpoint.hasOldCertificates(connection) && this.#order.endpoints.includes(endpoint);
+  get #hasRoom() {
+    return !this.#connection && count < standbyCap(descriptorLimit());
   }
 
-  /** @param {Bounds} bounds */
-  #plan({ least, most }, factor = 1) {
-    this.#timer = setTimeout(() => this.#refresh(), (least + Math.random() * (most - least)) * factor);
-    Object(this.#timer).unref();
+  #isUsable(/** @type {Connection} */ it) {
+    return it.isIdle && !it.endpoint.hasOldCertificates(it) && this.#transport.order.endpoints.includes(it.endpoint);
+  }
+
+  #plan(/** @type {Bounds} */ bounds, factor = 1) {
+    clearTimeout(this.#timer);
+    this.#timer = Object(setTimeout(() => this.#refresh(), randomDelay(bounds) * factor)).unref();
+  }
+
+  /** Begins a try with a connection. */
+  #adopt(/** @type {Connection} */ connection) {
+    [this.#connection, this.#tried] = [connection, connection.endpoint];
+    this.#rejections++;
+    count++;
   }
 
   /** Gives up the connection, returns it, and plans the next try if there is to be one. */
@@ -165,45 +168,33 @@ export class Standby {
   /** Closes a standby that no renewal has taken. Its replica may have failed, and so loses its preference. */
   #discard() {
     this.#end()?.close();
-    this.#order.prefer(undefined);
+    this.#transport.order.prefer(undefined);
   }
 
-  /** Opens a standby, or marks the present one again. */
+  /** Opens a standby, or marks the present one. */
   async #refresh() {
+    const { order, load } = this.#transport;
     if (!this.#isWanted || (this.#connection && !this.#isUsable(this.#connection))) return this.#discard();
+    if (!this.#connection && !load.isLight) return this.#plan(LATER_DELAY_MS);
+    // If the client has moved to the endpoint of the last try, that is not among the others.
+    if (this.#hasRoom) this.#adopt(nextStandby(order.endpoints.slice(1), this.#tried).connect());
     this.#isMarking = true;
-    const isAccepted = await this.#openAndMark().catch(() => false);
+    const isAccepted = this.#connection && (await this.#mark(this.#connection).catch(() => false));
     this.#isMarking = false;
     if (!isAccepted || !this.#connection) return this.#discard();
     this.#rejections = 0;
-    this.#order.prefer(this.#connection.endpoint);
+    order.prefer(this.#connection.endpoint);
     this.#plan(REFRESH_DELAY_MS);
   }
 
   /** Tells whether another replica than the one in use accepts a standby. The request has no token. */
-  async #openAndMark() {
-    if (!this.#connection) {
-      if (count >= standbyCap(descriptorLimit())) return false;
-      // If the client has moved to the endpoint of the last try, that is not among the others.
-      this.#tried = nextStandby(this.#order.endpoints.slice(1), this.#tried);
-      this.#rejections++;
-      this.#tried.readCertificates();
-      this.#connection = this.#tried.newConnection(Infinity, AGENT_OPTIONS);
-      count++;
-    }
-    const connection = this.#connection;
-    const request = Object(connection.endpoint.send(connection, '/livez', this.#headers));
-    /** @type {ReturnType<typeof setTimeout> | undefined} */
-    let timer;
-    /** @type {string} */
-    const announced = await new Promise((resolve, reject) => {
-      timer = Object(setTimeout(reject, MARK_TIMEOUT_MS)).unref();
-      request.on('socket', (/** @type {{ unref: () => void }} */ socket) => socket.unref()).on('error', reject);
-      request.on('response', (/** @type {Untyped} */ response) => {
-        response.on('error', reject).resume();
-        connection.whenIdle(() => resolve(response.headers[STANDBY_HEADER] ?? ''));
-      });
-    }).finally(() => clearTimeout(timer));
-    return provesDirect(connection.endpoint, announced) && announced !== this.#inUse;
+  async #mark(/** @type {Connection} */ connection) {
+    const timer = Object(setTimeout(() => connection.close(), MARK_TIMEOUT_MS)).unref();
+    await connection.opened;
+    await connection.request('/livez', { 'Tenure-Standby': 'keep' }).next();
+    // Node.js frees the socket only once it has seen the end of the write, which may come after the response.
+    while (!connection.isIdle && connection.socket.writable) await sleep(1, undefined, { ref: false });
+    clearTimeout(timer);
+    return connection.isIdle && !['', this.#inUse].includes(directAnnouncement(connection));
   }
 }

@@ -7,7 +7,7 @@ import { describe, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { promiseHooks } from 'node:v8';
 import { LeaseLostError, StillRunningError, StuckLeaderError } from '../index.js';
-import { Renewal } from '../src/renewal.js';
+import { Race } from '../src/renewal-policy.js';
 import { firstEnd, gate, serve, until, warningsOf } from './support.js';
 
 const never = () => new AbortController().signal;
@@ -248,7 +248,7 @@ describe('elections', { concurrency: 4 }, () => {
 test('renewals survive an error in their timer', async (t) => {
   const server = await serve(t);
   const lease = await server.client().acquire('a', { durationMs: 6000 });
-  const broken = t.mock.method(Renewal.prototype, 'advance', () => assert.fail('no memory'), { times: 1 });
+  const broken = t.mock.method(Race.prototype, 'step', () => assert.fail('no memory'), { times: 1 });
   await until(() => broken.mock.callCount());
   await server.revoke('a');
   assert.equal((await lease.lost).reason, 'REVOKED');

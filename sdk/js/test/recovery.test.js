@@ -7,9 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from '../index.js';
 import { configure } from '../src/config.js';
 import { Contact } from '../src/contact.js';
-import {
-  hedgeDelays, isFallbackDue, isRenewalSlow, Latency, maxBackoff, nextAddressDelay, releaseHedges,
-} from '../src/pacing.js';
+import { Latency, maxBackoff, nextAddressDelay, releaseHedges } from '../src/pacing.js';
 import { Transport } from '../src/transport.js';
 
 const { version } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url)));
@@ -26,31 +24,15 @@ async function mocked(t, respond) {
   return client;
 }
 
-test('hedges are those of the vectors', () => {
-  for (const { interval_ms, left_ms, dense, delays } of vectors.hedges) {
-    assert.deepEqual(hedgeDelays(interval_ms, left_ms, dense), delays.map((delay) => delay.after_ms));
-  }
-});
-
 test('urgent delays are those of the vectors', () => {
   for (const { left_ms, backoff_ms, next_address_ms } of vectors.urgency) {
     assert.deepEqual([maxBackoff(left_ms), nextAddressDelay(left_ms)], [backoff_ms, next_address_ms]);
   }
 });
 
-test('slow renewals are those of the vectors', () => {
-  for (const { took_ms, interval_ms, slow } of vectors.slow) assert.equal(isRenewalSlow(took_ms, interval_ms), slow);
-});
-
 test('release hedges are those of the vectors', () => {
   for (const { timeout_ms, dense, delays } of vectors.releases) {
     assert.deepEqual(releaseHedges(timeout_ms, dense), delays.map((delay) => delay.after_ms));
-  }
-});
-
-test('fallbacks are those of the vectors', () => {
-  for (const { pending, silence_ms, left_ms, slow, due } of vectors.fallbacks) {
-    assert.equal(isFallbackDue(pending, silence_ms, left_ms, slow), due);
   }
 });
 

@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { Client } from '../index.js';
+import { inGivenOrder } from './support.js';
 
 const { TENURE_URLS, TEST_FAULTS_URL, TEST_SECRETS, TEST_SECURE_URLS, TEST_SILENT_URL } = process.env;
 /** A hold that no test outlasts. */
@@ -20,7 +21,7 @@ function choose(t, replica) {
 }
 
 function connect(t, urls, options) {
-  const client = new Client({ urls, timeoutMs: 30_000, ...options });
+  const client = inGivenOrder(() => new Client({ urls, timeoutMs: 30_000, ...options }));
   t.after(() => client.close());
   return client;
 }

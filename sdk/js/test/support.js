@@ -35,6 +35,18 @@ export function warningsOf(t) {
   return (text) => messages.filter((message) => message.includes(text));
 }
 
+/** Returns a client that tries its URLs in the given order. Each endpoint draws its rank when it is made. */
+export function inGivenOrder(makeClient) {
+  const { random } = Math;
+  let draws = 0;
+  Math.random = () => ++draws / 100;
+  try {
+    return makeClient();
+  } finally {
+    Math.random = random;
+  }
+}
+
 /** Returns a promise with the function that fulfils it. */
 export function gate() {
   let open;

@@ -26,6 +26,16 @@ def namespace():
 
 
 @pytest.fixture
+def given_order(monkeypatch):
+    """Makes clients try their URLs in the order in which they are given."""
+
+    def rank(transport, replica):
+        return (*transport.settings.urls, replica).index(replica)
+
+    monkeypatch.setattr("tenure._core.transport.Transport._rank", rank)
+
+
+@pytest.fixture
 def pool():
     pool = ThreadPoolExecutor(8)
     yield pool

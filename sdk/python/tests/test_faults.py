@@ -10,6 +10,8 @@ from support import SDK, TIMEOUT, follower_first, frozen, proxy, queue_of, until
 import tenure
 from tenure.integrations._records import compare_and_set
 
+pytestmark = pytest.mark.usefixtures("given_order")
+
 
 def test_a_short_lease_outlives_a_frozen_replica(cluster, connect):
     node, urls = follower_first(cluster)

@@ -13,16 +13,7 @@ from support import SDK, TIMEOUT
 
 import tenure
 from tenure._core.clock import Instant
-from tenure._core.pacing import (
-    Contact,
-    Latency,
-    hedge_delays,
-    is_fallback_due,
-    is_renewal_slow,
-    max_backoff,
-    next_address_delay,
-    release_hedges,
-)
+from tenure._core.pacing import Contact, Latency, max_backoff, next_address_delay, release_hedges
 
 VECTORS = json.loads((SDK / "../../sdk-tests/recovery.json").read_text())
 VERSION = re.search(r'(?m)^version = "(.*)"', (SDK / "pyproject.toml").read_text())[1]
@@ -55,33 +46,16 @@ def mock(respond):
             server.shutdown()
 
 
-@pytest.mark.parametrize("case", VECTORS["hedges"])
-def test_hedges_are_those_of_the_vectors(case):
-    delays = hedge_delays(case["interval_ms"] / 1000, case["left_ms"] / 1000, is_dense=case["dense"])
-    assert [{"after_ms": round(delay * 1000)} for delay in delays] == case["delays"]
-
-
 @pytest.mark.parametrize("case", VECTORS["urgency"])
 def test_urgent_delays_are_those_of_the_vectors(case):
     assert round(max_backoff(case["left_ms"] / 1000) * 1000) == case["backoff_ms"]
     assert round(next_address_delay(case["left_ms"] / 1000) * 1000) == case["next_address_ms"]
 
 
-@pytest.mark.parametrize("case", VECTORS["slow"])
-def test_slow_renewals_are_those_of_the_vectors(case):
-    assert is_renewal_slow(case["took_ms"] / 1000, case["interval_ms"] / 1000) == case["slow"]
-
-
 @pytest.mark.parametrize("case", VECTORS["releases"])
 def test_release_hedges_are_those_of_the_vectors(case):
     delays = release_hedges(case["timeout_ms"] / 1000, is_dense=case["dense"])
     assert [{"after_ms": round(delay * 1000)} for delay in delays] == case["delays"]
-
-
-@pytest.mark.parametrize("case", VECTORS["fallbacks"])
-def test_fallbacks_are_those_of_the_vectors(case):
-    silence, left = case["silence_ms"] / 1000, case["left_ms"] / 1000
-    assert is_fallback_due(case["pending"], silence, left, was_slow=case["slow"]) == case["due"]
 
 
 def test_contact_is_that_of_the_vectors():
@@ -145,7 +119,7 @@ def test_a_watch_that_was_shed_outlasts_the_request_timeout():
         assert client.watch().next(TIMEOUT).revision == 2
 
 
-def test_a_watch_that_was_shed_fails_when_none_of_several_replicas_responds():
+def test_a_watch_that_was_shed_fails_when_none_of_several_replicas_responds(given_order):
     streams = iter([VECTORS["shed"][0]["first"]])
     with mock(lambda *_: next(streams, [])) as options, mock(lambda *_: []) as other:
         options["urls"] += "," + other["urls"]

@@ -277,6 +277,17 @@ def test_renewals_survive_a_failed_allocation(client, monkeypatch, broken):
     assert lease.lost.wait(20) and lease.lost_reason == "REVOKED"
 
 
+def test_on_stopped_follows_a_term_whose_start_has_run_out_of_memory(client, monkeypatch):
+    def fail(*_):
+        raise MemoryError
+
+    election, stopped = client.election("a"), []
+    monkeypatch.setattr("tenure._election.run.Supervision", fail)
+    with pytest.raises(MemoryError):
+        election.run_until(threading.Event(), lambda term: term.cancelled.wait(), on_stopped=lambda: stopped.append(1))
+    assert stopped == [1]
+
+
 @pytest.fixture
 def run_async(cluster, namespace):
     """Returns a function that runs work with asyncio, and shuts it down or cancels it once it awaits."""

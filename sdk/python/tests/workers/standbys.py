@@ -27,7 +27,8 @@ def hold(name):
 
 def descriptors():
     """Returns those of the standbys that are on offer."""
-    return [offer[1].writer.get_extra_info("socket").fileno() for it in keepers if (offer := it._offered)]
+    offered = [it._connection for it in keepers if it._connection and it._connection.is_idle and not it._rejections]
+    return [connection._writer.get_extra_info("socket").fileno() for connection in offered]
 
 
 def await_standby():

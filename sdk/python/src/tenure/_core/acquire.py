@@ -10,7 +10,7 @@ import math
 import uuid
 from base64 import b64encode
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from copy import copy
 from datetime import datetime
 from typing import Any, Protocol, TypedDict
@@ -28,7 +28,6 @@ from .hold import CLAIM_TIMEOUT, Hold, Terms
 from .http import Request
 from .keepalive import renewal, results_of
 from .options import checked
-from .pacing import claim_hedges
 from .release_call import ReleaseCall
 from .runtime import in_thread, keep, log
 from .session import Session
@@ -36,7 +35,7 @@ from .threads import start_callback
 from .transport import Call, lease_path
 
 # All durations are seconds. A waiter hears from its replica every 2 s, and keeps its place for 10 s without it.
-MAX_SILENCE = 4.0
+MAX_SILENCE = 4.5
 # The longest wait of one request. Longer waits are made of several.
 MAX_WAIT = 86_400.0
 # The time that keeps the first renewal out of the way of the release of a short hold.
@@ -204,8 +203,10 @@ async def acquire(session: Session, spec: Spec, wait: float) -> Hold | None:
         request_id = uuid.uuid4().hex
 
 
-async def campaign(session: Session, spec: Spec, progress: Progress | None = None) -> Hold:
-    """Waits for a lease through outages of any length.
+async def campaign(
+    session: Session, spec: Spec, progress: Progress | None = None, pause: Callable[[], float] = lambda: RETRY_DELAY
+) -> Hold:
+    """Waits for a lease through outages of any length. `pause` returns the seconds to wait after a call that fails.
 
     Once the cluster has accepted the candidate, rejected credentials are retried too, because new ones may be late.
     """
@@ -224,7 +225,7 @@ async def campaign(session: Session, spec: Spec, progress: Progress | None = Non
             if isinstance(error, Refused) and not may_be_late:
                 raise
             session.warn("The request for %s has failed, and is sent again: %s", spec.name, error)
-            await asyncio.sleep(RETRY_DELAY)
+            await asyncio.sleep(pause())
         except MemoryError:
             await asyncio.sleep(RETRY_DELAY)
 
@@ -237,12 +238,9 @@ async def claim(session: Session, spec: Spec, tokens: list[int]) -> tuple[Instan
     def time_left() -> float:
         return session.settings.request_timeout - clock.since(begun)
 
-    # The grant must outlast a frozen replica.
-    interval = min(spec.terms.duration, CLAIM_TIMEOUT) / 4
     while time_left() > 0:
-        delays = claim_hedges(interval, is_dense=session.hedges_densely)
-        request = HedgedRequest(session, renewal(items), time_left, spec.terms.duration)
-        sent, answer = await request.send(interval, delays)
+        request = HedgedRequest(session, renewal(items), min(spec.terms.duration, CLAIM_TIMEOUT))
+        sent, answer = await request.send(time_left)
         results = results_of(answer, items)
         if not _is_late(spec.terms, sent) or all("lost" in result for result in results):
             return sent, results
@@ -263,7 +261,6 @@ class _Acquire:
         self._call = Call(session)
         self._answered = False
         self._position = 0
-        self._attempt_sent = clock.now()
         self._report: asyncio.Task[None] | None = None
         self._registration = register(session, spec, self._fields)
 
@@ -281,9 +278,9 @@ class _Acquire:
         lease = granted["lease"]
         valid_for = seconds_of(granted.get("validFor")) or 0
         claim_first = spec.options.get("claim_first", True)
-        if not claim_first and spec.terms.may_act_before_claim(valid_for, clock.since(self._attempt_sent)):
+        if not claim_first and spec.terms.may_act_before_claim(valid_for, clock.since(self._call.sent)):
             claim_at = clock.now().plus(min(CLAIM_DELAY, spec.terms.renew_every / 4))
-            return self._keep(lease, self._attempt_sent, claim_at, valid_for)
+            return self._keep(lease, self._call.sent, claim_at, valid_for)
         if granted.get("mustRenew") or self._position or _is_late(spec.terms, sent):
             # The grant has taken effect, so no failure of its claim means that nothing was changed.
             self._call.in_doubt = True
@@ -330,30 +327,23 @@ class _Acquire:
 
     async def _decision(self) -> Json:
         waits = self._rest_of_wait() > 0
-        message: Json | None
-        while True:
-            if waits:
-                self._fields["waitFor"] = duration_of(max(0.001, min(self._rest_of_wait(), MAX_WAIT)))
-            self._attempt_sent = clock.now()
-            request = Request("POST", self._spec.path + "/acquire", self._fields)
-            if not (opened := await self._call.attempt(request, is_stream=waits)):
-                continue
-            exchange, message = opened
-            self._answered = True
-            try:
-                while message and "queued" in message:
-                    self._queued(message["queued"])
-                    self._call.rest_of_wait = self._rest_of_wait
-                    # Only a quorum can end a wait. The other half of the timeout is for the next heartbeat.
-                    if self._rest_of_wait() < -self._session.settings.request_timeout / 2:
-                        self._call.in_doubt = True
-                        return {"denied": {}}
-                    message = await self._call.receive(exchange, MAX_SILENCE)
-                if message:
-                    await self._call.finish(exchange)
+        request = Request("POST", self._spec.path + "/acquire", self._fields)
+        with closing(self._call) as call:
+            while True:
+                if waits:
+                    self._fields["waitFor"] = duration_of(max(0.001, min(self._rest_of_wait(), MAX_WAIT)))
+                if not (message := await call.next(request, MAX_SILENCE if waits else None)):
+                    continue
+                self._answered = True
+                if "queued" not in message:
+                    await call.finish()
                     return message
-            finally:
-                exchange.close()
+                self._queued(message["queued"])
+                call.rest_of_wait = self._rest_of_wait
+                # Only a quorum can end a wait. The other half of the timeout is for the next heartbeat.
+                if self._rest_of_wait() < -self._session.settings.request_timeout / 2:
+                    call.in_doubt = True
+                    return {"denied": {}}
 
     def _queued(self, queued: Json) -> None:
         if self._spec.progress:

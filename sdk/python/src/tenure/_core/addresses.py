@@ -9,7 +9,6 @@ import asyncio
 import ipaddress
 import math
 import os
-import random
 import socket
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -17,7 +16,7 @@ from typing import Any, NamedTuple
 from . import clock
 from .descriptors import Purpose
 from .pacing import max_backoff, next_address_delay
-from .runtime import Runtime, keep
+from .runtime import Runtime, keep, random
 
 # All durations are seconds. A new connection waits this long for the name server if older addresses are known.
 LOOKUP_GRACE = 0.1
@@ -34,6 +33,7 @@ class Address(NamedTuple):
         """Begins to connect a new socket. Raises OSError."""
         opened = Runtime.current().reserve.socket(self.family, purpose)
         opened.setblocking(False)
+        Runtime.current().sockets[opened.fileno()] = opened
         return keep(asyncio.create_task(asyncio.get_running_loop().sock_connect(opened, self.target)), set()), opened
 
     async def time_to_connect(self) -> float:
@@ -127,7 +127,7 @@ class Addresses:
         found = {Address(answer[0], answer[4]) for answer in answers}
         # One name may stand for all replicas, over which the clients then spread.
         new = [address for address in found if address not in self.known]
-        random.SystemRandom().shuffle(new)
+        random.shuffle(new)
         self.known = new + [address for address in self.known if address in found]
 
 

@@ -7,10 +7,10 @@ are released only after the place has ended, or the cluster would offer them to 
 from __future__ import annotations
 
 import asyncio
-import random
 import uuid
 from collections import OrderedDict
 from collections.abc import Iterable
+from contextlib import closing
 from functools import partial
 
 from .._errors import Misuse, NotApplied, OutcomeUnknown, Refused, TenureError, after_doubt
@@ -23,7 +23,7 @@ from .guard import UNREGISTERED
 from .hold import Hold
 from .http import Request
 from .release_call import ReleaseCall
-from .runtime import log
+from .runtime import log, random
 from .session import Session
 from .threads import Signal
 from .transport import Call
@@ -121,33 +121,24 @@ class Group:
         while True:
             self._call.restart()
             try:
-                while not await self._follow_stream():
-                    pass
+                self._check_end(await self._follow_stream())
             except (NotApplied, OutcomeUnknown) as error:
                 if not self._joined.is_set:
                     raise
                 self.session.warn("The request for %s has failed, and is sent again: %s", self.spec.name, error)
-            await asyncio.sleep(random.SystemRandom().uniform(0, RETRY_DELAY))
+            await asyncio.sleep(random.uniform(0, RETRY_DELAY))
 
-    async def _follow_stream(self) -> bool:
-        """Returns False if the stream has broken, and True if the place has ended and may be asked for again."""
-        request = Request("POST", self.spec.path + "/acquire", self._fields)
-        if not (opened := await self._call.attempt(request, is_stream=True)):
-            return False
-        message: Json | None
-        exchange, message = opened
-        # A later reclaim would take the shards of a process that has replaced this one.
-        self._was_answered, self._fields["reclaim"] = True, False
-        try:
-            while message and ("queued" in message or "offered" in message):
-                self._joined.set()
-                await self._claim(message.get("offered", {}).get("shards", []))
-                message = await self._call.receive(exchange, MAX_SILENCE)
-        finally:
-            exchange.close()
-        if message:
-            self._check_end(message)
-        return message is not None
+    async def _follow_stream(self) -> Json:
+        """Claims what the worker is offered, through broken streams. Returns the message that ends the place."""
+        with closing(self._call) as call:
+            while True:
+                if message := await call.next(Request("POST", self.spec.path + "/acquire", self._fields), MAX_SILENCE):
+                    # A later reclaim would take the shards of a process that has replaced this one.
+                    self._was_answered, self._fields["reclaim"] = True, False
+                    if "queued" not in message and "offered" not in message:
+                        return message
+                    self._joined.set()
+                    await self._claim(message.get("offered", {}).get("shards", []))
 
     def _check_end(self, message: Json) -> None:
         name, reason = self.spec.name, message.get("ended", {}).get("reason", "UNKNOWN_TOKEN")

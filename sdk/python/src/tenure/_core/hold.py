@@ -18,6 +18,7 @@ from . import clock
 from .bid import Share
 from .clock import MAX_SLEEP, Instant
 from .guard import UNREGISTERED
+from .renewal_policy import renewal_delay
 from .reports import Report, Reporter
 from .runtime import log, process
 from .threads import Signal
@@ -127,6 +128,7 @@ class Hold:
         self.publishing: asyncio.Lock | None = None
         # A shard has no registration of its own, because that of its worker covers it.
         self.registration = UNREGISTERED
+        self.interval = terms.renew_every
         self.reporter = Reporter(sent.plus(terms.renew_every))
         self._give_up = sent.plus(safe_duration(valid_for or terms.duration) - terms.stop_before)
         self._process = process()
@@ -182,8 +184,8 @@ class Hold:
         """Extends the hold, unless the answer comes too late. Only the background thread calls this."""
         if self.remaining():
             self._give_up = max(self._give_up, sent.plus(safe_duration(duration) - self.terms.stop_before))
-            self.last_error = None
-            self.reporter.due, self.reporter.last_reason = sent.plus(self.terms.renew_every), ""
+            self.last_error, self.interval = None, renewal_delay(self.terms.renew_every, duration or math.inf)
+            self.reporter.due, self.reporter.last_reason = sent.plus(self.interval), ""
 
     def asked_to_yield(self, sent: Instant, yield_in: float | None) -> None:
         """Notes the `yield_in` of an answer, if it has one. Only the background thread calls this."""

@@ -86,12 +86,6 @@ async def _time_to_connect(place: Place) -> float:
 
 
 async def _answers(place: Place) -> bool:
-    exchange = Exchange(place.endpoint, choose=lambda _: [place.address])
-    try:
-        await exchange.send(_READ, READ_TIMEOUT)
-        await exchange.finish()
-    except TenureError:
-        return False
-    finally:
-        exchange.close()
-    return True
+    with suppress(TenureError):
+        return bool(await Exchange(place.endpoint, choose=lambda _: [place.address]).ask(_READ, READ_TIMEOUT))
+    return False

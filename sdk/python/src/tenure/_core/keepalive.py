@@ -16,7 +16,6 @@ from .clock import MAX_SLEEP, Instant
 from .hedging import HedgedRequest
 from .hold import Hold
 from .http import Request
-from .pacing import hedge_delays, is_renewal_slow
 from .runtime import Runtime, keep
 from .transport import Call, Transport
 
@@ -61,7 +60,7 @@ class Keepalive:
     """The holds of a client, each with the time of its next renewal."""
 
     def __init__(self, transport: Transport, send_report: Callable[[Hold], object]) -> None:
-        self.due: dict[Hold, Instant | None] = {}
+        self.due = transport.holds
         self._transport, self._send_report = transport, send_report
         self._timer: asyncio.TimerHandle | None = None
         # The tasks that renew, with their holds.
@@ -167,9 +166,6 @@ class Keepalive:
             hold.reporter.sent = hold.reporter.sent or begun
         # One hold that lasts is enough to wait for the answer.
         lasting = sorted(holds, key=Hold.remaining)
-        interval, latency = min(hold.terms.renew_every for hold in holds), self._transport.latency
-        least_left = lasting[0].remaining()
-        delays = hedge_delays(interval, least_left, is_dense=self._transport.hedges_densely)
 
         def time_left() -> float:
             while lasting and not lasting[-1].remaining():
@@ -182,10 +178,10 @@ class Keepalive:
                 hold.last_error = trouble
                 hold.reporter.note_error(trouble)
 
-        request = HedgedRequest(self._transport, renewal(items), time_left, least_left)
+        interval = min(hold.interval for hold in holds)
+        request = HedgedRequest(self._transport, renewal(items), lasting[0].remaining(), interval)
         try:
-            sent, answer = await request.send(interval, delays, note_trouble)
-            latency.was_renewal_slow = is_renewal_slow(clock.since(sent), interval)
+            sent, answer = await request.send(time_left, note_trouble)
             results = results_of(answer, items)
         except Exception as error:
             # Nobody misses the answer about a hold that was released meanwhile.
@@ -199,7 +195,7 @@ class Keepalive:
         for hold, result in zip(holds, results):
             self._apply(hold, sent, result)
             hold.reporter.sent = None
-            self.plan(hold, sent.plus(hold.terms.renew_every))
+            self.plan(hold, sent.plus(hold.interval))
 
     def _apply(self, hold: Hold, sent: Instant, result: Json) -> None:
         if "renewed" in result:

@@ -12,12 +12,6 @@ SHORT_ATTEMPTS = 6
 SHORT_TIMEOUT = 1.0
 # New streams begin with short attempts too, for this long after such a break or until a slow response.
 SHORT_PERIOD = 30.0
-# Behind one address, a renewal gets more hedges if the previous one was answered within FAST_RENEWAL.
-FAST_RENEWAL = 1.0
-USUAL_HEDGES = 2
-MAX_HEDGES = 10
-CLAIM_HEDGES = 6
-MIN_HEDGE_SPACING = 0.1
 # The delays that follow from the time that a lease has left stay within these bounds.
 MIN_URGENT_DELAY = 0.01
 MAX_URGENT_DELAY = 0.25
@@ -26,7 +20,7 @@ CONTACT_AFTER_FAILURE = 5.0
 
 
 def max_backoff(left: float) -> float:
-    """Returns the longest wait for a retry or for the name server, if a renewal began with this much time left."""
+    """Returns the longest wait for the name server, if a renewal began with this much time left."""
     return min(max(left / 10, MIN_URGENT_DELAY), MAX_URGENT_DELAY)
 
 
@@ -35,40 +29,16 @@ def next_address_delay(left: float) -> float:
     return min(max(left / 4, MIN_URGENT_DELAY), MAX_URGENT_DELAY)
 
 
-def is_renewal_slow(took: float, interval: float) -> bool:
-    """Tells whether a response time suggests a busy cluster, which dense hedges would only load further."""
-    return took > min(FAST_RENEWAL, interval)
-
-
-def hedge_delays(interval: float, left: float, *, is_dense: bool) -> list[float]:
-    """Returns the times of the hedges of a renewal, counted from its first attempt."""
-    first = left / 2
-    spacing = max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING)
-    dense = [delay for number in range(MAX_HEDGES) if (delay := first + number * spacing) < left]
-    return dense if is_dense and len(dense) > USUAL_HEDGES else [first, 1.5 * max(first, interval)]
-
-
-def claim_hedges(first: float, *, is_dense: bool) -> list[float]:
-    """Returns the times of the hedges of a claim, counted from its first attempt."""
-    return [first * (1 + number / 2) for number in range(CLAIM_HEDGES if is_dense else USUAL_HEDGES)]
-
-
 def release_hedges(timeout: float, *, is_dense: bool) -> list[float]:
     """Returns the times of the hedges of an attempt to release, counted from that attempt."""
     delays = (number * SHORT_TIMEOUT for number in range(1, SHORT_ATTEMPTS + 1))
     return [delay for delay in delays if is_dense and delay < timeout]
 
 
-def is_fallback_due(pending: int, silence: float, left: float, *, was_slow: bool) -> bool:
-    """Tells whether the only reachable endpoint gets another attempt. `silence` is that of its newest one."""
-    return pending <= (1 if was_slow else MAX_HEDGES) and silence >= max(left / MAX_HEDGES, MIN_HEDGE_SPACING)
-
-
 class Latency:
     """What a client has recently seen of response times."""
 
     def __init__(self) -> None:
-        self.was_renewal_slow = False
         self.silences = 0
         self.short_until: Instant | None = None
         self._last_silence: Instant | None = None

@@ -7,8 +7,9 @@ from collections import deque
 from collections.abc import Callable
 
 from .._errors import NotApplied, OutcomeUnknown, TenureError
+from .renewal_policy import MAX_BACKOFF
 from .runtime import Coro, T
-from .transport import MAX_BACKOFF, Transport
+from .transport import Transport
 
 # Each release takes a connection, and a worker may give up thousands of shards at once.
 MAX_RELEASES = 64

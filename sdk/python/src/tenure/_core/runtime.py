@@ -13,17 +13,24 @@ import socket
 import weakref
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any, Generic, Protocol, TypeVar
+from random import SystemRandom
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from . import green
 from .descriptors import Reserve
 from .selector import new_selector
 from .threads import Log, Signal, Standby, caller_is_alone, pause_for_memory, start_real
 
+if TYPE_CHECKING:
+    from .keepalive import Keepalive
+    from .session import Session
+
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
 
 log = Log()
+# A forked child does not repeat these numbers, and the seed of a program has no effect on them.
+random = SystemRandom()
 
 # The seconds for which an ending process waits for releases that are on their way.
 EXIT_TIMEOUT = 2.0
@@ -50,20 +57,6 @@ class _Loop(asyncio.SelectorEventLoop):
         return await in_thread(lambda: look_up(host, port, **hints))
 
 
-class Closing(Protocol):
-    """A session that releases its leases when the process ends."""
-
-    def close_at_exit(self, alone: bool) -> None:
-        """Starts the releases. `alone` tells that no thread is left that could work under a lease."""
-
-
-class Renewing(Protocol):
-    """The renewals of a client."""
-
-    def restart(self) -> None:
-        """Sets the timer again."""
-
-
 class Runtime:
     """The event loop that all clients of one process share."""
 
@@ -72,12 +65,13 @@ class Runtime:
         # The checks of the debug mode compare ids of threads, which change when a program patches.
         self.loop.set_debug(False)
         self.reserve, self.standby = Reserve(), Standby()
-        # The number of standby connections that the clients of this process have, or are opening.
-        self.standby_connections = 0
-        self.streams: weakref.WeakSet[asyncio.StreamWriter] = weakref.WeakSet()
+        # The standby connections that the clients of this process have, or are opening.
+        self.standby_connections: set[object] = set()
+        # The last socket that has had each descriptor. It may be closed.
+        self.sockets: dict[int, socket.socket] = {}
         self.cleanups: set[asyncio.Task[Any]] = set()
-        self.closed_at_exit: weakref.WeakSet[Closing] = weakref.WeakSet()
-        self.keepalives: weakref.WeakSet[Renewing] = weakref.WeakSet()
+        self.closed_at_exit: weakref.WeakSet[Session] = weakref.WeakSet()
+        self.keepalives: weakref.WeakSet[Keepalive] = weakref.WeakSet()
         # The time of the loop at which the last release begins that waits for work to stop.
         self.last_release = 0.0
 
@@ -195,10 +189,10 @@ def _after_fork() -> None:
         # An inherited socket would keep the place of a dead parent in a queue. Its number stays taken, because the
         # socket object may close it later.
         with open(os.devnull, "rb") as nothing:
-            for stream in list(runtime.streams):
-                with suppress(OSError, AttributeError):
-                    os.dup2(nothing.fileno(), stream.get_extra_info("socket").fileno(), inheritable=False)
-        runtime.streams.clear()
+            for opened in runtime.sockets.values():
+                with suppress(OSError):
+                    os.dup2(nothing.fileno(), opened.fileno(), inheritable=False)
+        runtime.sockets.clear()
 
 
 @atexit.register

@@ -51,11 +51,6 @@ class Session(Transport):
         if settings.release_at_exit:
             self.soon(lambda: self.runtime.closed_at_exit.add(self))
 
-    @property
-    def is_renewing(self) -> bool:
-        """Tells whether a connection must be kept for renewals."""
-        return bool(self.keepalive.due)
-
     def numbered_id(self) -> str:
         """Returns a request id whose hold takes no room in the cluster once it has ended."""
         return f"tenure.dev/{self._name}/{next(self._numbers)}/{os.urandom(16).hex()}"
@@ -107,12 +102,7 @@ class Session(Transport):
         self.clean_up(self._reports.try_once(partial(self._attempt_report, request)))
 
     async def _attempt_report(self, request: Request, failures: int = 0) -> None:
-        exchange = Exchange(self.endpoints[failures % len(self.endpoints)])
-        try:
-            await exchange.send(request, self.settings.attempt_timeout)
-            await exchange.finish()
-        finally:
-            exchange.close()
+        await Exchange(self.endpoints[failures % len(self.endpoints)]).ask(request, self.settings.attempt_timeout)
 
     async def _report_without_release(self, hold: Hold) -> None:
         """Sends the report of a hold that is left to expire. Retries silently until the request timeout."""
@@ -169,8 +159,10 @@ class Session(Transport):
             self.clean_up(self._await_work(hold) if hold.has_callback else self.give_back(hold, hold.terms.notice))
         await drain(self.tasks)
         await drain(self.cleanups)
-        for endpoint in self.endpoints:
-            endpoint.disconnect()
+        self.standby.discard()
+        for pool in (self.parked, *(endpoint.unused for endpoint in self.endpoints)):
+            pool.limit = 0
+            pool.close()
 
     async def _await_work(self, hold: Hold) -> None:
         """Waits for a callback, after which its caller releases the hold. If that takes too long, the hold expires."""

@@ -14,7 +14,7 @@ from .options import checked
 from .runtime import in_thread, log
 from .threads import start_callback
 from .tls import Tls
-from .urls import Url, parse_all
+from .urls import parse_all
 
 _LOCAL_URLS = "127.0.0.1:7403,127.0.0.1:7413,127.0.0.1:7423"
 
@@ -78,14 +78,14 @@ class Settings:
         self._token_file = options.get("token_file") or env.get("TENURE_TOKEN_FILE")
         self._last_read = b""
         self.guard_path = env.get("TENURE_GUARD", "")
-        self.authorizations = dict(self.checked_urls(urls or env.get("TENURE_URLS") or _default_urls()))
+        self.authorizations = self.checked_urls(urls or env.get("TENURE_URLS") or _default_urls())
         self.urls = tuple(self.authorizations)
         if not (self.request_timeout > 0 and self.attempt_timeout > 0):
             raise Misuse("request_timeout and attempt_timeout must be greater than 0")
         if self._secure:
             self.tls.context()
 
-    def checked_urls(self, urls: str | Sequence[str]) -> list[Url]:
+    def checked_urls(self, urls: str | Sequence[str]) -> dict[str, str]:
         """Returns URLs with their schemes. Raises Misuse if one is wrong, or if it would expose credentials."""
         return parse_all(urls, secure=self._secure, has_token=bool(self._token or self._token_file))
 

@@ -9,16 +9,18 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
-import random
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Protocol, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from .._errors import TenureError
-from .._info import Json
-from .http import Connection, Endpoint, Exchange, Request
-from .runtime import Coro, Runtime
+from .descriptors import Purpose
+from .http import BROKEN, Connection, Endpoint, Exchange, Request
+from .runtime import Runtime, random, within
+
+if TYPE_CHECKING:
+    from .transport import Transport
 
 E = TypeVar("E")
 
@@ -26,14 +28,12 @@ E = TypeVar("E")
 FIRST_DELAY = 2.0, 10.0
 # The delay before a later try keeps the handshakes of new standbys out of a failover.
 LATER_DELAY = 30.0, 60.0
+SPARE_DELAY = 1.0, 2.0
 MAX_DOUBLINGS = 4
 REFRESH_DELAY = 60.0, 120.0
 MARK_TIMEOUT = 5.0
 MAX_PER_PROCESS = 4096
 PER_PROCESS_IF_UNKNOWN = 128
-MAX_MARKING_BYTES = 1 << 16
-
-_MARK = Request("GET", "/livez", {})
 
 
 def standby_cap(descriptors: int) -> int:
@@ -73,142 +73,107 @@ def _descriptor_limit() -> int:
     return sys.maxsize if limit == resource.RLIM_INFINITY else limit
 
 
-def _direct_announcement(exchange: Exchange) -> str:
+def _direct_announcement(connection: Connection) -> str:
     """Returns the announcement of a response if that proves a direct TLS connection, and else an empty text."""
-    endpoint, announced = exchange.endpoint, exchange.announcement
-    if not announced or endpoint.parts.scheme != "https":
-        return ""
-    return announced if is_direct(announced, [it.target[:2] for it in endpoint.addresses.known]) else ""
-
-
-class Owner(Protocol):
-    """The transport of a client. Its first endpoint is in use, and the second is the next to be tried."""
-
-    endpoints: list[Endpoint]
-
-    @property
-    def is_renewing(self) -> bool:
-        """Tells whether the client holds a lease."""
-
-    def prefer(self, endpoint: Endpoint | None) -> None:
-        """Makes an endpoint the next to be tried. None restores the usual order."""
-
-    def spawn(self, work: Coro[None]) -> asyncio.Task[None]:
-        """Starts a task that is cancelled when the client closes."""
-
-
-class _Marking(Exchange):
-    """The request that makes a new connection a standby, or keeps it one. It has no token."""
-
-    def __init__(self, endpoint: Endpoint, connection: Connection | None) -> None:
-        super().__init__(endpoint)
-        self._connection = connection
-
-    async def _more_headers(self, request: Request) -> list[str]:
-        return ["Tenure-Standby: keep"]
-
-    def _unused(self) -> Connection | None:
-        return self._connection
-
-    async def _message(self) -> Json:
-        while not self._complete and len(self._buffer) <= MAX_MARKING_BYTES:
-            await self._read()
-        return {}
-
-    def detach(self) -> Connection | None:
-        """Returns the connection if another request may follow, and else closes it. It never goes to the pool."""
-        connection, self._connection = self._connection, None
-        if connection and not (self._complete and self._reusable):
-            connection.close()
-            return None
-        return connection
+    endpoint, announced = connection.endpoint, connection.announcement
+    known = [it.target[:2] for it in endpoint.addresses.known]
+    return announced if announced and endpoint.is_secure and is_direct(announced, known) else ""
 
 
 class StandbyConnection:
     """The standby connection of a client. Only the background thread uses it."""
 
-    def __init__(self, owner: Owner) -> None:
-        self._owner = owner
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
         # The announcement of the last renewal. It is empty unless that has proved a direct connection.
         self._in_use = ""
+        self._connection: Connection | None = None
+        self._is_marking = False
+        # The endpoint of the last try, and the number of consecutive tries that no replica has accepted.
+        self._tried: Endpoint | None = None
         self._rejections = 0
+        # The next refresh or try, for as long as a standby is wanted.
         self._task: asyncio.Task[None] | None = None
-        # The connection while a renewal may take it, and a future that is done when that time ends.
-        self._offered: tuple[Endpoint, Connection, asyncio.Future[None]] | None = None
 
     def renewed(self, exchange: Exchange) -> None:
-        """Notes the response to a renewal."""
-        self._in_use = _direct_announcement(exchange) if exchange.endpoint.settings.standby_connection else ""
-        if self._offered:
-            endpoint, connection, _ = self._offered
-            if endpoint is exchange.endpoint or not connection.is_open:
-                self._withdraw()
-                connection.close()
-                self._owner.prefer(None)
-        if self._is_wanted() and (not self._task or self._task.done()):
-            self._task = self._owner.spawn(self._run())
+        """Notes the response to a renewal. If the load is light, a spare becomes the standby, and the others end."""
+        transport, connection = self._transport, self._connection
+        self._in_use = _direct_announcement(exchange.connection) if transport.settings.standby_connection else ""
+        if connection and not self._is_marking and (connection.endpoint is exchange.endpoint or not connection.is_idle):
+            self.discard()
+        while transport.load.is_light and (spare := transport.parked.take()):
+            if self._is_wanted() and spare.endpoint in transport.endpoints[1:] and self._adopt(spare):
+                transport.prefer(spare.endpoint)
+                self._plan(SPARE_DELAY)
+            else:
+                spare.close()
+        if not self._task or self._task.done():
+            self._plan(FIRST_DELAY)
 
     def take(self, endpoint: Endpoint) -> Connection | None:
         """Returns the standby, if it leads to this endpoint and is open."""
-        if not self._offered:
-            return None
-        target, connection, _ = self._offered
-        if target is not endpoint or not connection.is_open:
-            return None
-        self._withdraw()
-        return connection
+        connection = None if self._is_marking else self._connection
+        return self._end() if connection and connection.endpoint is endpoint and connection.is_idle else None
 
-    def _withdraw(self) -> None:
-        if self._offered:
-            self._offered[2].set_result(None)
-        self._offered = None
+    def discard(self) -> None:
+        """Closes a standby that no renewal has taken. Its replica may have failed, and so loses its preference."""
+        if connection := self._end():
+            connection.close()
+            self._transport.prefer(None)
 
     def _is_wanted(self) -> bool:
-        return bool(self._in_use) and self._owner.is_renewing and len(self._owner.endpoints) > 1
+        return bool(self._in_use and self._transport.holds) and len(self._transport.endpoints) > 1
 
-    async def _run(self) -> None:
-        runtime = Runtime.current()
-        tried: Endpoint | None = None
-        await asyncio.sleep(random.SystemRandom().uniform(*FIRST_DELAY))
-        while self._is_wanted():
-            if runtime.standby_connections < standby_cap(_descriptor_limit()):
-                runtime.standby_connections += 1
-                try:
-                    # If the client has moved to the endpoint of the last try, that is not among the others.
-                    tried = next_standby(self._owner.endpoints[1:], tried)
-                    self._rejections += 1
-                    await self._keep(tried)
-                finally:
-                    runtime.standby_connections -= 1
-            await asyncio.sleep(random.SystemRandom().uniform(*LATER_DELAY) * standby_backoff(self._rejections))
+    def _adopt(self, connection: Connection) -> bool:
+        """Begins a try with a connection, unless the client has a standby or the process has too many."""
+        standbys = Runtime.current().standby_connections
+        if self._connection or len(standbys) >= standby_cap(_descriptor_limit()):
+            return False
+        standbys.add(connection)
+        self._connection, self._tried, self._rejections = connection, connection.endpoint, self._rejections + 1
+        return True
 
-    async def _keep(self, endpoint: Endpoint) -> None:
-        """Opens a standby, and refreshes it until it is taken, has failed, or is not wanted any more."""
-        connection = None
-        try:
-            while True:
-                marking = _Marking(endpoint, connection)
-                try:
-                    with suppress(TenureError):
-                        await marking.send(_MARK, MARK_TIMEOUT)
-                finally:
-                    connection = marking.detach()
-                if not connection or _direct_announcement(marking) in ("", self._in_use):
-                    break
-                self._rejections = 0
-                self._owner.prefer(endpoint)
-                withdrawn = asyncio.get_running_loop().create_future()
-                self._offered = endpoint, connection, withdrawn
-                try:
-                    await asyncio.wait([withdrawn], timeout=random.SystemRandom().uniform(*REFRESH_DELAY))
-                finally:
-                    self._offered, connection = None, None if withdrawn.done() else connection
-                if not connection:
-                    return
-                if not (connection.is_open and self._is_wanted() and endpoint in self._owner.endpoints):
-                    break
-            # The replica may have failed.
-            self._owner.prefer(None)
-        finally:
-            if connection:
-                connection.close()
+    def _end(self) -> Connection | None:
+        """Gives up the connection, returns it, and plans the next try."""
+        connection, self._connection = self._connection, None
+        Runtime.current().standby_connections.discard(connection)
+        self._plan(LATER_DELAY, standby_backoff(self._rejections))
+        return connection
+
+    def _plan(self, delay: tuple[float, float], factor: int = 1) -> None:
+        if self._task:
+            self._task.cancel()
+        is_needed = not self._transport.closed and (self._connection or self._is_wanted())
+        self._task = self._transport.spawn(self._refresh(random.uniform(*delay) * factor)) if is_needed else None
+
+    async def _refresh(self, delay: float) -> None:
+        """Opens a standby after a delay, or marks the present one."""
+        await asyncio.sleep(delay)
+        transport, is_accepted = self._transport, False
+        if self._is_wanted() and transport.load.is_light and not self._connection:
+            # If the client has moved to the endpoint of the last try, that is not among the others.
+            self._adopt(Connection(next_standby(transport.endpoints[1:], self._tried)))
+        if not (connection := self._connection):
+            return self._plan(LATER_DELAY, standby_backoff(self._rejections) if transport.load.is_light else 1)
+        is_open = connection.is_opening or connection.is_idle
+        if is_open and self._is_wanted() and connection.endpoint in transport.endpoints:
+            self._is_marking = True
+            try:
+                with suppress(TenureError, *BROKEN):
+                    is_accepted = await within(MARK_TIMEOUT, self._mark(connection))
+            finally:
+                self._is_marking = False
+        if not is_accepted:
+            return self.discard()
+        self._rejections = 0
+        transport.prefer(connection.endpoint)
+        self._plan(REFRESH_DELAY)
+
+    async def _mark(self, connection: Connection) -> bool:
+        """Tells whether another replica than the one in use accepts a standby. The request has no token."""
+        if connection.is_opening:
+            await connection.open(Purpose.CALL)
+        await connection.ask(Request("GET", "/livez", {}), ["Tenure-Standby: keep"])
+        if rest := connection.drain():
+            await rest
+        return connection.is_idle and _direct_announcement(connection) not in ("", self._in_use)

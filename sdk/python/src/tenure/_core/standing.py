@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import socket
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -11,11 +12,12 @@ from typing import Any
 from .._errors import Misuse, Refused, TenureError
 from .._info import LeaseInfo, Node, is_live
 from .._names import digest, safe_name, unique_holder
-from .acquire import DEFAULT_DURATION, LeaseOptions, Spec, campaign
+from .acquire import DEFAULT_DURATION, RETRY_DELAY, LeaseOptions, Spec, campaign
 from .bid import refuse_share
 from .hold import Hold
 from .options import checked
-from .runtime import log
+from .renewal_policy import rejoin_delay
+from .runtime import log, random
 from .session import Session
 
 NODES_NAMESPACE = "nodes"
@@ -104,13 +106,22 @@ class Standing:
                 await self.session.give_back(self.hold)
 
     async def _acquire(self) -> None:
+        earlier, failures = self.hold, itertools.count()
+        reason = earlier and earlier.reason()
+
+        def pause() -> float:
+            # An overload costs many leases at once, and their holders must not come back together.
+            is_spread = reason == "NOT_RENEWED"
+            return rejoin_delay(self.spec.terms.duration, next(failures), random.random()) if is_spread else RETRY_DELAY
+
+        if reason == "NOT_RENEWED":
+            await asyncio.sleep(pause())
         # A process whose name was taken over waits until the other one is gone, or the two would fight for ever.
-        earlier = self.hold
-        fenced = earlier and earlier.reason() == "RECLAIMED"
-        self.hold = await campaign(self.session, self.spec.but({"reclaim": False}) if fenced else self.spec)
+        spec = self.spec.but({"reclaim": False}) if reason == "RECLAIMED" else self.spec
+        self.hold = await campaign(self.session, spec, pause=pause)
         self.hold.reporter.is_received = True
         # Before the new grant, this release would have shown the node as having left.
-        if earlier and earlier.reason() == "NOT_RENEWED" and not earlier.given_back:
+        if earlier and reason == "NOT_RENEWED" and not earlier.given_back:
             self.session.send_report(earlier)
 
     def _give_back_if_lost(self, hold: Hold) -> None:

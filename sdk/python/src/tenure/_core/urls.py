@@ -5,31 +5,26 @@ from __future__ import annotations
 import ipaddress
 from base64 import b64encode
 from collections.abc import Sequence
-from typing import NamedTuple
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from .._errors import Misuse
 
 
-class Url(NamedTuple):
-    """A URL that may be shown, and the header Authorization for the user and the password that it had, if any."""
+def parse_all(urls: str | Sequence[str], *, secure: bool, has_token: bool) -> dict[str, str]:
+    """Checks a list, or a text with commas. Raises Misuse if a URL is wrong, or if it would expose credentials.
 
-    shown: str
-    authorization: str
-
-
-def parse_all(urls: str | Sequence[str], *, secure: bool, has_token: bool) -> list[Url]:
-    """Checks a list, or a text with commas. Raises Misuse if a URL is wrong, or if it would expose credentials."""
+    Returns each URL as it may be shown, with the header Authorization for the user and password that it had, if any.
+    """
     pieces = urls.split(",") if isinstance(urls, str) else list(urls)
     # A comma in a password leaves a part of it in a piece without the @.
     is_secret = any("@" in piece or "?" in piece for piece in pieces)
-    return [
+    return dict(
         _parse(piece.strip(), f"URL number {number}" if is_secret else repr(piece.strip()), secure, has_token)
         for number, piece in enumerate(pieces, 1)
-    ]
+    )
 
 
-def _parse(url: str, name: str, secure: bool, has_token: bool) -> Url:
+def _parse(url: str, name: str, secure: bool, has_token: bool) -> tuple[str, str]:
     if "://" not in url:
         url = ("https://" if secure else "http://") + url
     try:
@@ -44,7 +39,7 @@ def _parse(url: str, name: str, secure: bool, has_token: bool) -> Url:
     if parts.scheme == "http" and (secure or (has_token and not _is_loopback(parts.hostname))):
         raise Misuse(f"{name} is not encrypted, although certificates or a token are set; use https://")
     authorization = "Basic " + b64encode(unquote_to_bytes(user if ":" in user else user + ":")).decode()
-    return Url(f"{parts.scheme}://{host}{parts.path.rstrip('/')}", authorization if user else "")
+    return f"{parts.scheme}://{host}{parts.path.rstrip('/')}", authorization if user else ""
 
 
 def _is_loopback(host: str) -> bool:

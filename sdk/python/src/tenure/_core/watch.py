@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from typing import Generic, Protocol, TypedDict
 
 from .._errors import NotApplied, Relist
-from .._info import Event, Json, LeaseInfo, event_of
+from .._info import Event, LeaseInfo, event_of
 from . import clock
 from .causes import WrongSetup
-from .http import Exchange, Request
+from .http import Request
 from .options import checked
 from .pacing import CONTACT_AFTER_FAILURE, Contact
 from .runtime import T, within
@@ -80,7 +80,6 @@ class Events:
         checked(options, WatchOptions)
         self.revision = options.get("after_revision", 0)
         self._session, self._name, self._options = session, name, options
-        self._exchange: Exchange | None = None
         # The cluster that `revision` comes from, once it has responded.
         self._cluster_id = ""
         self._call = Call(session)
@@ -96,7 +95,7 @@ class Events:
         events: list[Event] = []
         self._call.restart()
         while True:
-            if (message := await self._receive()) is None:
+            if (message := await self._call.next(self._request(), MAX_SILENCE)) is None:
                 events.clear()
                 continue
             self._check_cluster(message["header"].get("clusterId", ""))
@@ -110,9 +109,7 @@ class Events:
 
     def close(self) -> None:
         """Closes the connection."""
-        if self._exchange:
-            self._exchange.close()
-            self._exchange = None
+        self._call.close()
 
     def _check_cluster(self, cluster_id: str) -> None:
         if self.revision and self._cluster_id not in ("", cluster_id):
@@ -120,18 +117,6 @@ class Events:
             text = f"the watch has reached the cluster {cluster_id} instead of {self._cluster_id}; list again"
             raise Relist(f"{text} (REVISION_UNKNOWN)", "REVISION_UNKNOWN")
         self._cluster_id = cluster_id
-
-    async def _receive(self) -> Json | None:
-        message = None
-        try:
-            if self._exchange:
-                message = await self._call.receive(self._exchange, MAX_SILENCE)
-            elif opened := await self._call.attempt(self._request(), is_stream=True):
-                self._exchange, message = opened
-            return message
-        finally:
-            if message is None:
-                self.close()
 
     def _request(self) -> Request:
         namespace = self._options.get("namespace") or self._session.settings.namespace

@@ -138,16 +138,21 @@ class Run:
             self._end_term(self._session.release(hold))
             return True
         self._candidate.tracker.begin_term(hold)
-        supervision = Supervision(*self._callbacks.start_work(hold))
-        self._candidate.last_work = supervision.work
-        supervision.work.done.listen(self._wake)
-        hold.listen(self._wake)
-        hold.listen(self._wake, or_yield=True)
-        self._wait(partial(self._advance_term, supervision))
-        end = supervision.policy.end
-        assert end
-        self._end_term(supervision.finish(end))
-        self._call_on_stopped(hold.terms.stop_before)
+        try:
+            supervision = Supervision(*self._callbacks.start_work(hold))
+            self._candidate.last_work = supervision.work
+            supervision.work.done.listen(self._wake)
+            hold.listen(self._wake)
+            hold.listen(self._wake, or_yield=True)
+            self._wait(partial(self._advance_term, supervision))
+            end = supervision.policy.end
+            assert end
+            self._end_term(supervision.finish(end))
+        finally:
+            # Only a fault of this thread leaves the hold, which must end before the application hears of it.
+            if self._hold:
+                hold.give_up_work()
+            self._call_on_stopped(hold.terms.stop_before)
         if end.then == "still_running":
             raise StillRunning(f"the work of the leader of {self._name} did not stop when cancelled; end this process")
         if end.then == "fail" and supervision.work.error:

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import base64
 import uuid
+from contextlib import closing
 from typing import NamedTuple
 
-from ... import Client, Misuse, NotApplied, OutcomeUnknown, Refused
+from ... import Client, Misuse, OutcomeUnknown, Refused
 from ..._core import clock
 from ..._core.hedging import HedgedRequest
 from ..._core.http import Request
@@ -103,18 +104,11 @@ class Keys:
         async def decision(session: Session) -> Json:
             while (left := self._time_left()) > 0:
                 fields["waitFor"] = duration_of(max(clock.now().until(latest), 0) + _CLAIM_SECONDS)
-                call, request = Call(session, useful_for=left), Request("POST", self._route(path) + "/acquire", fields)
-                if not (opened := await call.attempt(request, is_stream=True)):
-                    continue
-                exchange, message = opened
-                try:
-                    while "queued" in message:
-                        message = await exchange.receive(clock.now().until(latest))
-                    return message
-                except (NotApplied, OutcomeUnknown):
-                    session.failed(exchange)
-                finally:
-                    exchange.close()
+                request = Request("POST", self._route(path) + "/acquire", fields)
+                with closing(Call(session, useful_for=left)) as call:
+                    while message := await call.next(request, clock.now().until(latest)):
+                        if "queued" not in message:
+                            return message
             raise OutcomeUnknown("no replica has granted the key in time")
 
         if not (granted := self._client._call(decision).wait().get("granted")):
@@ -215,9 +209,10 @@ class Keys:
 
     def _hedge(self, method: str, route: str, fields: Json) -> Json:
         """Sends a call that may run twice at once, so that a late answer counts."""
-        request = HedgedRequest(self._client._session, Request(method, route, fields), self._time_left)
-        interval = min(self._time_left() / 3, self._client._settings.attempt_timeout)
-        return self._client._call(lambda _: request.send(interval)).wait()[1]
+        # The first hedge comes after half of this time.
+        left = 2 * min(self._time_left() / 3, self._client._settings.attempt_timeout)
+        request = HedgedRequest(self._client._session, Request(method, route, fields), left)
+        return self._client._call(lambda _: request.send(self._time_left)).wait()[1]
 
     def _time_left(self) -> float:
         return clock.now().until(self._deadline)

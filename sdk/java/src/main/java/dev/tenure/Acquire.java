@@ -26,7 +26,7 @@ record Acquire(
     /** The longest wait of one request. Longer waits are made of several. */
     private static final long MAX_WAIT = 24 * 3600 * Clock.SECOND;
     /** More than two of the intervals at which a replica repeats the position. */
-    static final long MAX_QUEUE_SILENCE = 5 * Clock.SECOND;
+    static final long MAX_QUEUE_SILENCE = 4500 * Clock.MILLISECOND;
     /** The name under which this process numbers its requests. */
     private static final String CLIENT = UUID.randomUUID().toString().replace("-", "");
     private static final AtomicLong REQUESTS = new AtomicLong();
@@ -166,7 +166,7 @@ record Acquire(
             }
             return path() + "/acquire";
         }, body);
-        call.maxSilence = MAX_QUEUE_SILENCE;
+        call.maxSilence = wait > 0 ? MAX_QUEUE_SILENCE : 0;
         call.retryUntil = until;
         call.endsBy = Math.max(until, Clock.now()) + call.timeout;
         call.check = answer -> {
@@ -233,15 +233,15 @@ record Acquire(
         var renewed = new Json(null);
         long deadline = Clock.now() + client.transport.timeout;
         for (boolean due = granted.has("mustRenew"); due || Clock.now() - sent > lasts / 2; due = false) {
-            Call renewal = claimCall(List.of(Map.of("token", token)), call::checkOpen);
-            // The grant has taken effect, so no failure of its claim means that nothing was changed.
-            renewal.inDoubt = true;
-            renewal.timeout = deadline - Clock.now();
-            if (renewal.timeout <= 0) {
-                throw TenureException.unknown("no replica has confirmed the grant in time: use a longer duration");
+            Renewal.News claimed;
+            try {
+                claimed = Renewal.claim(this, List.of(token), deadline, call::checkOpen);
+            } catch (TenureException failure) {
+                // The grant has taken effect, so no failure of its claim means that nothing was changed.
+                throw failure.afterDoubt();
             }
-            Json result = renewal.only().list("results").get(0);
-            sent = renewal.attemptSent;
+            Json result = claimed.results().get(0);
+            sent = claimed.sent();
             if (result.has("lost")) {
                 return null;
             }
@@ -251,13 +251,6 @@ record Acquire(
         var hold = new Hold(token, terms, sent, lasts);
         hold.askToYield(renewed, sent);
         return hold;
-    }
-
-    /** Prepares the first renewal of grants. */
-    Call claimCall(List<?> items, Runnable beforeAttempt) {
-        Call renewal = Call.renew(client.transport, items, beforeAttempt);
-        renewal.attemptTimeout = terms.claimTimeout();
-        return renewal;
     }
 
     /** Prepares a call with a result, which may be null. */

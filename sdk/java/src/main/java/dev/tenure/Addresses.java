@@ -99,7 +99,7 @@ final class Addresses {
         synchronized (this) {
             refresh();
             lookup.thenRun(done::countDown);
-            long brief = Math.min(LOOKUP_PATIENCE, Pace.maxBackoff(left));
+            long brief = Math.min(LOOKUP_PATIENCE, Pace.lookupWait(left));
             patience = known.isEmpty() ? Transport.ATTEMPT_TIMEOUT : begun + brief - Clock.now();
         }
         cutoff.guard(done::countDown);
@@ -113,17 +113,8 @@ final class Addresses {
         }
     }
 
-    /** Returns the most promising address, or null if none is known. */
-    synchronized InetAddress first() {
-        return known.isEmpty() ? null : known.get(0);
-    }
-
     synchronized List<InetAddress> list() {
         return List.copyOf(known);
-    }
-
-    synchronized int count() {
-        return known.size();
     }
 
     /** Prefers all other addresses to this one. */

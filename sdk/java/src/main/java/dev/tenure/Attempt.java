@@ -2,11 +2,10 @@ package dev.tenure;
 
 import dev.tenure.TenureException.Kind;
 import java.io.IOException;
-import java.net.InetAddress;
 import java.net.UnknownHostException;
-import java.nio.channels.SocketChannel;
 import java.util.concurrent.Future;
-import java.util.function.Consumer;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 
 /** One request to one replica. One thread reads its messages, and any thread may close it. */
 final class Attempt implements AutoCloseable {
@@ -23,21 +22,25 @@ final class Attempt implements AutoCloseable {
     static final String SILENT = "the replica did not respond in time";
 
     final Endpoint endpoint;
-    /** The receiver of a refusal, which comes before the connection is given back. */
-    Consumer<TenureException> onRefusal = refusal -> {};
+    /** The time before the request was sent. */
+    final long begun = Clock.now();
     /** The Tenure-Standby header of the response, which may be empty. */
     String announcement = "";
+    /** False if no thread can be left waiting for the connection after the attempt. */
+    volatile boolean mayPark = true;
+    /** True once the request may have been sent. */
+    volatile boolean isSent;
     private final Role role;
     private final Call call;
     private final String path;
-    private final Cutoff cutoff = new Cutoff();
-    /** The connection, once the request may have been sent. */
+    /** This gets a permit when a read or the attempt ends. */
+    private final Semaphore finished = new Semaphore(0);
     private volatile Connection connection;
-    private volatile InetAddress address;
+    private volatile boolean isEnded;
     private int httpStatus;
-    private volatile boolean usesStandby;
-    /** A flag that is set while nobody reads, and the connection is fit for another request. */
-    private boolean resting;
+    /** The result of the last read. While there is a text, the connection is fit for another request. */
+    private volatile String text;
+    private volatile Throwable error;
 
     Attempt(Call call, Endpoint endpoint, Role role) {
         this.role = role;
@@ -51,44 +54,37 @@ final class Attempt implements AutoCloseable {
      * message, so the end of the answer is a failure.
      */
     Json next(long timeout) throws InterruptedException {
+        boolean isFirst = !isSent;
         TenureException failure;
         try {
-            String text = read(timeout);
-            Json message = text.startsWith("{") ? Json.parse(text) : new Json(null);
+            String read = read(timeout);
+            Json message = read.startsWith("{") ? Json.parse(read) : new Json(null);
             if (httpStatus != 200 || !message.has("header")) {
-                throw TenureException.ofAnswer(endpoint.url.toString(), httpStatus, message.get("error"));
+                String url = endpoint.url.toString();
+                throw TenureException.ofAnswer(url, httpStatus, message.get("error"), call.transport.served);
             }
             call.check.accept(message);
-            rest(true);
-            call.transport.answered(endpoint);
+            call.transport.answered(endpoint, isFirst);
             return message;
-        } catch (TenureException error) {
-            failure = error;
-        } catch (RuntimeException error) {
-            String text = endpoint.url + ": the response is cut off or malformed";
-            failure = new TenureException(Kind.OUTCOME_UNKNOWN, text, error);
+        } catch (TenureException thrown) {
+            failure = thrown;
+        } catch (RuntimeException thrown) {
+            String problem = endpoint.url + ": the response is cut off or malformed";
+            failure = new TenureException(Kind.OUTCOME_UNKNOWN, problem, thrown);
         }
-        if (!failure.reason().isEmpty()) {
-            rest(true);
-            if (!failure.isTemporary()) {
-                call.transport.answered(endpoint);
-                onRefusal.accept(failure);
-            }
+        if (failure.reason().isEmpty()) {
+            text = null;
+        } else if (!failure.isTemporary()) {
+            call.transport.answered(endpoint, isFirst);
         }
-        close();
-        if (!call.isClosed() && !blamesStandby()) {
+        // The connection of a probe stays until its caller has decided whether the client moves.
+        if (role != Role.PROBE) {
+            close();
+        }
+        if (!call.isClosed()) {
             failed(failure);
         }
         throw failure;
-    }
-
-    /** Tells whether a failure may only mean that the standby connection had been closed. */
-    boolean blamesStandby() {
-        return usesStandby && httpStatus == 0;
-    }
-
-    boolean mayBeSent() {
-        return connection != null;
     }
 
     /** Makes later attempts avoid a replica that has not answered this one. */
@@ -98,8 +94,8 @@ final class Attempt implements AutoCloseable {
 
     /** Makes later connections prefer the other addresses of the host. */
     void avoidAddress() {
-        if (address != null) {
-            endpoint.addresses.avoid(address);
+        if (connection != null && connection.address != null) {
+            endpoint.addresses.avoid(connection.address);
         }
     }
 
@@ -110,7 +106,7 @@ final class Attempt implements AutoCloseable {
         }
         // The other connections lead to the same address, and have the same certificate.
         boolean blamesConnection = failure.status().equals("UNAUTHENTICATED")
-                || failure.isTemporary() && (failure.reason().isEmpty() || endpoint.addresses.count() > 1);
+                || failure.isTemporary() && (failure.reason().isEmpty() || endpoint.addresses.list().size() > 1);
         if (blamesConnection && role == Role.RENEWAL) {
             call.transport.pool.drop(endpoint);
         } else if (blamesConnection) {
@@ -118,31 +114,39 @@ final class Attempt implements AutoCloseable {
         }
         if (failure.isTemporary() || role == Role.RENEWAL) {
             avoidAddress();
-            call.transport.avoid(endpoint);
+            call.transport.avoid(endpoint, isSent);
         }
     }
 
     /** Returns a line of a stream, or the whole of another response. */
     private String read(long timeout) throws InterruptedException {
-        rest(false);
-        Future<?> timer = Cutoff.after(timeout, cutoff::cut);
-        try {
-            checkWanted();
-            if (connection == null) {
-                send(call.transport.request(endpoint.url, path, call.body, timeout, call.report));
-            }
-            boolean isStream = call.maxSilence > 0 && httpStatus == 200;
-            String text = connection.read(isStream);
-            if (isStream && text.isEmpty()) {
-                throw TenureException.unknown(endpoint.url + ": the response was cut off");
-            }
-            return text;
-        } catch (IOException error) {
-            checkWanted();
-            throw failure(Mismatch.explain(error));
-        } finally {
+        long deadline = Clock.now() + timeout;
+        checkWanted();
+        byte[] request = isSent ? null : call.transport.request(endpoint.url, path, call.body, timeout, call.report);
+        beginRead();
+        if (role == Role.RENEWAL) {
+            // It has a thread of its own, and its renewal ends it.
+            fetch(request);
+        } else if (request == null || !Threads.tryStart(() -> fetch(request))) {
+            mayPark = false;
+            Future<?> timer = Cutoff.after(deadline - Clock.now(), this::close);
+            fetch(request);
             timer.cancel(false);
         }
+        if (!finished.tryAcquire(deadline - Clock.now(), TimeUnit.NANOSECONDS)) {
+            end(true);
+        }
+        String read = text;
+        if (read != null) {
+            return read;
+        }
+        checkWanted();
+        if (error instanceof InterruptedException interrupted) {
+            throw interrupted;
+        } else if (error instanceof Error fatal) {
+            throw fatal;
+        }
+        throw failure(error instanceof IOException broken ? Mismatch.explain(broken) : error);
     }
 
     private void checkWanted() throws InterruptedException {
@@ -152,47 +156,69 @@ final class Attempt implements AutoCloseable {
         call.checkOpen();
     }
 
-    private void send(byte[] request) throws IOException, InterruptedException {
-        Connection opened = call.transport.pool.take(endpoint, call.mayTakeReserved);
-        if (opened == null && role == Role.RENEWAL) {
-            opened = call.transport.standby.take(endpoint);
-            usesStandby = opened != null;
-        }
-        if (opened == null) {
-            SocketChannel channel = new Dial(endpoint.addresses, endpoint.url.port(), call.left).connect(cutoff);
-            address = channel.socket().getInetAddress();
-            cutoff.guard(channel);
-            opened = endpoint.open(channel);
-        }
-        cutoff.guard(opened);
-        address = opened.address;
-        connection = opened;
-        httpStatus = connection.exchange(request);
-        announcement = opened.announcement;
-    }
-
-    private TenureException failure(IOException error) {
-        boolean explained = error instanceof Mismatch || error instanceof UnknownHostException;
-        String why = cutoff.isCut() ? SILENT : error.toString();
-        Kind kind = connection == null || error instanceof Mismatch ? Kind.NOT_APPLIED : Kind.OUTCOME_UNKNOWN;
-        return new TenureException(kind, endpoint.url + ": " + (explained ? error.getMessage() : why), error);
-    }
-
-    private synchronized void rest(boolean resting) {
-        if (!resting && connection != null && !this.resting) {
-            call.checkOpen();
+    private synchronized void beginRead() {
+        if (isEnded) {
             throw TenureException.unknown(endpoint.url + ": the attempt has ended");
         }
-        this.resting = resting;
+        text = null;
+        connection = connection != null ? connection : call.transport.connection(endpoint, call, role == Role.RENEWAL);
+    }
+
+    /** Reads a text, and first sends the request unless that is null. This goes on if the connection is parked. */
+    private void fetch(byte[] request) {
+        try {
+            connection.open(call.left);
+            if (goesOn(null)) {
+                if (request != null) {
+                    httpStatus = connection.exchange(request);
+                    announcement = connection.announcement;
+                }
+                goesOn(connection.read(call.maxSilence > 0 && httpStatus == 200));
+            }
+        } catch (Exception | Error thrown) {
+            error = thrown;
+            connection.close();
+        } finally {
+            finished.release();
+        }
+    }
+
+    /** Notes that the connection is open or has delivered a text. If the attempt has ended, that makes it a spare. */
+    private synchronized boolean goesOn(String read) {
+        if (isEnded) {
+            call.transport.pool.park(connection, Pool.Phase.SPARE);
+            return false;
+        }
+        isSent = true;
+        text = read;
+        return true;
+    }
+
+    private TenureException failure(Throwable cause) {
+        boolean explained = cause instanceof Mismatch || cause instanceof UnknownHostException;
+        String silence = endpoint.addresses.list().isEmpty() ? "the name server did not respond in time" : SILENT;
+        String why = explained ? cause.getMessage() : isEnded ? silence : String.valueOf(cause);
+        Kind kind = !isSent || cause instanceof Mismatch ? Kind.NOT_APPLIED : Kind.OUTCOME_UNKNOWN;
+        return new TenureException(kind, endpoint.url + ": " + why, cause);
+    }
+
+    /** Ends the attempt. It parks its connection if it has timed out or lost a race, unless that carries a stream. */
+    synchronized void end(boolean parks) {
+        boolean hasConnection = !isEnded && connection != null;
+        isEnded = true;
+        if (hasConnection && text != null && !parks) {
+            call.transport.pool.put(connection);
+        } else if (hasConnection && parks && mayPark && !(isSent && call.maxSilence > 0)) {
+            Pool.Phase phase = text != null ? Pool.Phase.SPARE : isSent ? Pool.Phase.RESPONDING : Pool.Phase.OPENING;
+            call.transport.pool.park(connection, phase);
+        } else if (hasConnection) {
+            connection.close();
+        }
+        finished.release();
     }
 
     @Override
-    public synchronized void close() {
-        if (resting && !cutoff.isCut()) {
-            cutoff.guard(null);
-            call.transport.pool.put(endpoint, connection);
-        }
-        resting = false;
-        cutoff.cut();
+    public void close() {
+        end(false);
     }
 }

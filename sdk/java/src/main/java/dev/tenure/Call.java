@@ -51,7 +51,6 @@ final class Call implements AutoCloseable {
 
     private final Pace pace;
     private volatile Attempt attempt;
-    private volatile boolean closed;
     private final CountDownLatch closing = new CountDownLatch(1);
 
     Call(Transport transport, Supplier<String> path, Object body) {
@@ -122,8 +121,8 @@ final class Call implements AutoCloseable {
                 }
                 Endpoint tried = attempt == null ? null : attempt.endpoint;
                 boolean wasInDoubt = body != null && inDoubt;
-                endAttempt(heard || closed || failure.kind() == Kind.OUTCOME_UNKNOWN);
-                boolean mustRetry = listener != null && !closed && listener.failed(failure);
+                endAttempt(heard || isClosed() || failure.kind() == Kind.OUTCOME_UNKNOWN);
+                boolean mustRetry = listener != null && !isClosed() && listener.failed(failure);
                 if (transport.replacesToken(failure) && !hasReplacedToken) {
                     hasReplacedToken = true;
                     continue;
@@ -143,15 +142,8 @@ final class Call implements AutoCloseable {
                 if (outage.isTotal(transport.endpoints())) {
                     transport.warnings.warn("no replica serves a call", telling);
                 }
-                pause(Clock.now() + delay);
+                closing.await(delay, TimeUnit.NANOSECONDS);
             }
-        }
-    }
-
-    /** Waits for a time, or until the call is closed. */
-    private void pause(long until) throws InterruptedException {
-        while (!closed && Clock.now() < until) {
-            closing.await(until - Clock.now(), TimeUnit.NANOSECONDS);
         }
     }
 
@@ -179,18 +171,17 @@ final class Call implements AutoCloseable {
     }
 
     boolean isClosed() {
-        return closed;
+        return closing.getCount() == 0;
     }
 
     void checkOpen() {
-        if (closed) {
+        if (isClosed()) {
             throw TenureException.misuse("the client or the watch is closed");
         }
     }
 
     @Override
     public synchronized void close() {
-        closed = true;
         closing.countDown();
         if (attempt != null) {
             attempt.close();

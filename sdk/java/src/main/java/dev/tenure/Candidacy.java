@@ -71,6 +71,10 @@ final class Candidacy {
         lastLease = lease;
     }
 
+    boolean hasBegunTerm(Lease lease) {
+        return lastLease == lease;
+    }
+
     private static boolean isInUse(Lease lease) {
         return !lease.hold.isReleased() && !lease.work.hasEnded();
     }

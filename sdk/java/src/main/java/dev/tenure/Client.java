@@ -10,7 +10,10 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 
 /**
@@ -27,7 +30,9 @@ public final class Client implements AutoCloseable {
 
     final Transport transport;
     final Keeper keeper;
-    final Abandoned abandoned = new Abandoned();
+    /** The thread that repeats the releases which no replica has confirmed, one at a time. */
+    final Executor abandoned =
+            new ThreadPoolExecutor(0, 1, 1, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), Transport::daemon);
     final WorkRegistry works = new WorkRegistry();
     final String namespace;
     /** Null unless TENURE_GUARD is set. */
@@ -273,55 +278,46 @@ public final class Client implements AutoCloseable {
         }, Transport.THREADS);
     }
 
-    /** Makes one silent attempt to deliver a report, unless the client is closed or too many are in progress. */
+    /** Makes one silent attempt to deliver a report, for which {@link #close} waits, unless the client is closed. */
     synchronized void tryInBackground(Call report) {
-        if (closed || !openReports.tryAcquire()) {
-            return;
-        }
-        Runnable finish = () -> {
-            openReports.release();
-            end(report);
-        };
-        Runnable send = () -> {
-            try {
-                attemptReport(report, transport.current());
-            } finally {
-                finish.run();
-            }
-        };
-        acquires.add(report);
-        if (!Threads.tryStart(send)) {
-            finish.run();
+        if (!closed) {
+            acquires.add(report);
+            startReport(() -> attemptReport(report, transport.current())).thenRun(() -> end(report));
         }
     }
 
     /** Retries a report silently on another thread, until a replica has accepted or rejected it, or the timeout. */
     CompletableFuture<Void> keepTrying(Call report) {
-        var ended = new CompletableFuture<Void>();
         long deadline = Clock.now() + transport.timeout;
-        Runnable finish = () -> {
-            openReports.release();
-            ended.complete(null);
-        };
-        Runnable send = () -> {
-            try {
-                for (int failures = 0; !closed && Clock.now() < deadline; failures++) {
-                    List<Endpoint> endpoints = transport.endpoints();
-                    if (attemptReport(report, endpoints.get(failures % endpoints.size()))) {
-                        return;
-                    }
-                    Waits.pause(Report.RETRY_DELAY);
+        return startReport(() -> {
+            for (int failures = 0; !closed && Clock.now() < deadline; failures++) {
+                List<Endpoint> endpoints = transport.endpoints();
+                if (attemptReport(report, endpoints.get(failures % endpoints.size()))) {
+                    return;
                 }
+                Waits.pause(Report.RETRY_DELAY);
+            }
+        });
+    }
+
+    /** Sends a report on another thread, unless too many are in progress. The future tells the end in either case. */
+    private CompletableFuture<Void> startReport(Runnable send) {
+        var ended = new CompletableFuture<Void>();
+        Runnable task = () -> {
+            try {
+                send.run();
             } catch (OutOfMemoryError full) {
                 // The cluster explains the end of the hold without the report.
             } finally {
-                finish.run();
+                openReports.release();
+                ended.complete(null);
             }
         };
         if (!openReports.tryAcquire()) {
             ended.complete(null);
-        } else if (!Threads.tryStart(send)) {
-            finish.run();
+        } else if (!Threads.tryStart(task)) {
+            openReports.release();
+            ended.complete(null);
         }
         return ended;
     }

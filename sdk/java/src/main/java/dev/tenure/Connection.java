@@ -2,17 +2,17 @@ package dev.tenure;
 
 import java.io.BufferedInputStream;
 import java.io.ByteArrayOutputStream;
-import java.io.Closeable;
 import java.io.EOFException;
 import java.io.IOException;
 import java.io.InputStream;
-import java.io.OutputStream;
 import java.net.InetAddress;
 import java.net.ProtocolException;
 import java.net.Socket;
+import java.net.SocketTimeoutException;
 import java.nio.ByteBuffer;
 import java.nio.channels.SocketChannel;
 import java.nio.charset.StandardCharsets;
+import java.security.GeneralSecurityException;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Locale;
@@ -22,7 +22,7 @@ import java.util.Map;
  * The part of HTTP/1.1 that the API needs, for one request at a time. The client of the JDK cannot be used: it connects
  * only to the first address of a name, and looks the name up for each request.
  */
-final class Connection implements Closeable {
+final class Connection extends Cutoff {
     private static final int MAX_MESSAGE_BYTES = 128 << 20;
     private static final int MAX_HEADER_BYTES = 16 << 10;
     private static final int MAX_HEADERS = 200;
@@ -30,12 +30,18 @@ final class Connection implements Closeable {
     /** The bytes after the data of the last chunk. */
     private static final byte[] ENDING = "\r\n0\r\n\r\n".getBytes(StandardCharsets.US_ASCII);
 
-    final InetAddress address;
+    final Endpoint endpoint;
+    volatile InetAddress address;
+    /** A flag that is set when another call has failed at the endpoint. The pool guards it and the phase. */
+    boolean doubted;
+    Pool.Phase phase;
     /** The Tenure-Standby header of the last response, which may be empty. */
     String announcement = "";
-    private final SocketChannel channel;
-    private final InputStream input;
-    private final OutputStream output;
+    private SocketChannel channel;
+    /** The socket of the channel, or one that encrypts it. */
+    private Socket socket;
+    private InputStream input;
+    private boolean isUsed;
     private final byte[] buffer = new byte[8192];
     /** The bounds of the part of the body that is in the buffer, and was not returned yet. */
     private int start;
@@ -46,18 +52,27 @@ final class Connection implements Closeable {
     private boolean inChunk;
     private boolean keepAlive;
 
-    /** Speaks through a socket, which is that of the channel or encrypts it. */
-    Connection(SocketChannel channel, Socket socket) throws IOException {
-        this.channel = channel;
-        address = channel.socket().getInetAddress();
-        input = new BufferedInputStream(socket.getInputStream());
-        output = socket.getOutputStream();
+    Connection(Endpoint endpoint) {
+        this.endpoint = endpoint;
+    }
+
+    /** Connects, unless that has happened, for a call that has this much time left. */
+    void open(long timeLeft) throws IOException, GeneralSecurityException, InterruptedException {
+        if (channel == null) {
+            channel = new Dial(endpoint.addresses, endpoint.url.port(), timeLeft).connect(this);
+            guard(channel);
+            address = channel.socket().getInetAddress();
+            socket = endpoint.url.secure() ? endpoint.encrypt(channel.socket()) : channel.socket();
+            input = new BufferedInputStream(socket.getInputStream());
+        }
     }
 
     /** Sends a request, and returns the status of the response. */
     int exchange(byte[] request) throws IOException {
+        isUsed = true;
+        socket.setSoTimeout(0);
         try {
-            output.write(request);
+            socket.getOutputStream().write(request);
         } catch (IOException broken) {
             // A server that has refused this client has said why before it closed the connection.
             checkProtocol();
@@ -125,7 +140,7 @@ final class Connection implements Closeable {
         return line.toString().strip().toLowerCase(Locale.ROOT);
     }
 
-    /** Returns the next line of the body, or all that is left of it. It is empty at the end. */
+    /** Returns the next line of the body, or all that is left of it. */
     String read(boolean oneLine) throws IOException {
         var text = new ByteArrayOutputStream();
         for (boolean ended = false; !ended && (start < end || fill()); ) {
@@ -137,6 +152,9 @@ final class Connection implements Closeable {
             if (text.size() > MAX_MESSAGE_BYTES) {
                 throw new ProtocolException("a message has more than " + MAX_MESSAGE_BYTES + " bytes");
             }
+        }
+        if (oneLine && text.size() == 0) {
+            throw new EOFException("the response was cut off");
         }
         return text.toString(StandardCharsets.UTF_8);
     }
@@ -176,32 +194,36 @@ final class Connection implements Closeable {
     }
 
     /** Tells without waiting whether the response has ended, and another request may follow. */
-    boolean isReusable() throws IOException {
-        if (chunked && left == 0 && input.available() == ENDING.length) {
-            input.mark(ENDING.length);
-            chunked = !Arrays.equals(input.readNBytes(ENDING.length), ENDING);
-            if (chunked) {
-                input.reset();
-            }
-        }
-        return keepAlive && !chunked && left == 0 && start == end;
-    }
-
-    /** Tells without waiting whether an idle connection is still open at the other end. */
-    boolean isAlive() {
+    boolean isReusable() {
         try {
-            channel.configureBlocking(false);
-            boolean silent = channel.read(ByteBuffer.allocate(1)) == 0;
-            channel.configureBlocking(true);
-            return silent;
-        } catch (IOException closed) {
+            if (chunked && left == 0 && input.available() == ENDING.length) {
+                input.mark(ENDING.length);
+                chunked = !Arrays.equals(input.readNBytes(ENDING.length), ENDING);
+                if (chunked) {
+                    input.reset();
+                }
+            }
+            return keepAlive && !chunked && left == 0 && start == end;
+        } catch (IOException broken) {
             return false;
         }
     }
 
-    /** Closes the channel, and never waits as the orderly end of TLS might. */
-    @Override
-    public void close() {
-        Cutoff.closeQuietly(channel);
+    /** Tells at once whether an idle connection is fit for a request, and still open at the other end. */
+    boolean isAlive() {
+        try {
+            if (!isUsed) {
+                // The session tickets that follow a handshake are no sign of an end.
+                socket.setSoTimeout(1);
+                input.read();
+                return false;
+            }
+            channel.configureBlocking(false);
+            boolean silent = channel.read(ByteBuffer.allocate(1)) == 0;
+            channel.configureBlocking(true);
+            return silent && isReusable();
+        } catch (IOException failure) {
+            return failure instanceof SocketTimeoutException;
+        }
     }
 }

@@ -4,12 +4,13 @@ import java.io.Closeable;
 import java.io.IOException;
 import java.util.concurrent.Future;
 
-/** Ends the waits of an attempt, at a deadline or from another thread, by closing what the attempt waits on. */
-final class Cutoff {
+/** Ends the waits of a connection, at a deadline or from another thread, by closing what it waits on. */
+class Cutoff {
     static final Timer TIMER = new Timer();
 
     private Closeable guarded;
-    private boolean cut;
+    private Future<?> expiry;
+    private volatile boolean isClosed;
 
     /** Runs a task, which must not block, after some nanoseconds. */
     static Future<?> after(long delay, Runnable task) {
@@ -24,22 +25,35 @@ final class Cutoff {
         }
     }
 
-    /** Names what a cut closes from now on, which may be null. It is closed at once if the cut has happened. */
+    /** Names what is closed from now on. It is closed at once if that has happened. */
     synchronized void guard(Closeable resource) {
         guarded = resource;
-        if (cut) {
-            cut();
+        if (isClosed) {
+            close();
         }
     }
 
-    synchronized void cut() {
-        cut = true;
+    synchronized void expireIn(long delay) {
+        cancelExpiry();
+        expiry = isClosed ? null : after(delay, this::close);
+    }
+
+    synchronized void cancelExpiry() {
+        if (expiry != null) {
+            expiry.cancel(false);
+        }
+    }
+
+    /** This never waits, as the orderly end of TLS might. */
+    synchronized void close() {
+        isClosed = true;
         if (guarded != null) {
             closeQuietly(guarded);
         }
+        cancelExpiry();
     }
 
-    synchronized boolean isCut() {
-        return cut;
+    boolean isClosed() {
+        return isClosed;
     }
 }

@@ -16,7 +16,7 @@ import java.util.Map;
 
 /** The way to a connection with the first address of a name that accepts one. */
 final class Dial {
-    /** The time to make a connection. A TLS handshake may take as long as its attempt. */
+    /** The time to make a connection. A TLS handshake may take as long as its attempt, and then be parked. */
     private static final long TIMEOUT = 5 * Clock.SECOND;
     private static final String SILENT = "no address has accepted the connection in time";
 

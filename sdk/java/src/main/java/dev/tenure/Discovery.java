@@ -19,9 +19,10 @@ final class Discovery {
     private final Transport transport;
     /** The endpoints of the settings, which always stay. */
     private final List<Endpoint> given;
-    private boolean running;
-    private long last;
-    private long interval;
+    /** Set by a failure, which makes the next discovery come soon. */
+    volatile boolean isUrgent;
+    private boolean isRunning;
+    private long last = Clock.now() - INTERVAL;
 
     Discovery(Transport transport, List<Endpoint> given) {
         this.transport = transport;
@@ -30,47 +31,35 @@ final class Discovery {
 
     /** Asks a replica that works for the others, if that is due. */
     synchronized void answered(Endpoint source) {
-        if (running || interval > 0 && Clock.now() - last < interval) {
-            return;
-        }
-        last = Clock.now();
-        interval = INTERVAL;
-        running = Threads.tryStart(() -> {
-            boolean found = false;
-            try {
-                found = discover(source);
-            } finally {
-                ended(found);
-            }
-        });
-    }
-
-    private synchronized void ended(boolean found) {
-        running = false;
-        if (!found) {
-            hurry();
+        if (!isRunning && Clock.now() - last >= (isUrgent ? MIN_INTERVAL : INTERVAL)) {
+            last = Clock.now();
+            isUrgent = false;
+            isRunning = Threads.tryStart(() -> {
+                try {
+                    discover(source);
+                } finally {
+                    synchronized (this) {
+                        isRunning = false;
+                    }
+                }
+            });
         }
     }
 
-    /** Makes the next discovery come soon. */
-    synchronized void hurry() {
-        interval = Math.min(interval, MIN_INTERVAL);
-    }
-
-    /** Tells whether the source has named any replica. */
-    private boolean discover(Endpoint source) {
+    private void discover(Endpoint source) {
         Json answer = identities(source);
         Set<Url> advertised = new HashSet<>();
         answer.list("leases").forEach(lease -> urlOf(lease, source.url.secure()).ifPresent(advertised::add));
         if (advertised.isEmpty()) {
-            return false;
+            isUrgent = true;
+            return;
         }
-        transport.forget(each -> !advertised.contains(each.url) && each != source && !given.contains(each));
+        transport.order.forget(each -> !advertised.contains(each.url) && each != source && !given.contains(each));
+        transport.pool.prune();
         transport.endpoints().forEach(each -> advertised.remove(each.url));
         String cluster = answer.get("header").text("clusterId");
         advertised.stream().map(url -> CompletableFuture.runAsync(() -> probe(url, cluster), Threads::startOrRun))
                 .toList().forEach(CompletableFuture::join);
-        return true;
     }
 
     private static Optional<Url> urlOf(Json lease, boolean secure) {
@@ -90,7 +79,7 @@ final class Discovery {
         Json answer = identities(endpoint);
         transport.pool.drop(endpoint);
         if (answer.has("header") && answer.get("header").text("clusterId").equals(cluster)) {
-            transport.add(endpoint);
+            transport.order.add(endpoint);
         }
     }
 

@@ -175,10 +175,21 @@ final class ElectionRun {
         } finally {
             if (!hasStarted) {
                 lease.hold.report.isReceived = false;
-                lease.closeUnchecked();
+                abortTerm(lease);
             }
         }
         return hasStarted;
+    }
+
+    /** The candidate may already have shown itself as the leader, and then onStopped must follow. */
+    private void abortTerm(Lease lease) {
+        try {
+            lease.closeUnchecked();
+        } finally {
+            if (settings.onStopped != null && candidacy.hasBegunTerm(lease)) {
+                callOnStopped();
+            }
+        }
     }
 
     /** A failed allocation here must not turn the end of the run into another campaign. */

@@ -2,7 +2,6 @@ package dev.tenure;
 
 import java.io.IOException;
 import java.net.Socket;
-import java.nio.channels.SocketChannel;
 import java.security.GeneralSecurityException;
 import java.security.cert.X509Certificate;
 import java.util.List;
@@ -26,16 +25,7 @@ final class Endpoint {
         addresses = new Addresses(url.host());
     }
 
-    /** Makes a connection of a channel, with TLS if the URL asks for it. */
-    Connection open(SocketChannel channel) throws IOException {
-        try {
-            return new Connection(channel, url.secure() ? encrypt(channel.socket()) : channel.socket());
-        } catch (GeneralSecurityException error) {
-            throw new IOException("TLS cannot be set up: " + error, error);
-        }
-    }
-
-    private Socket encrypt(Socket plain) throws IOException, GeneralSecurityException {
+    Socket encrypt(Socket plain) throws IOException, GeneralSecurityException {
         var factory = transport.files.context(transport.warnings).getSocketFactory();
         var socket = (SSLSocket) factory.createSocket(plain, url.host(), url.port(), true);
         // The JDK finds no certificate valid for a host with an underscore, so such a name is compared here.

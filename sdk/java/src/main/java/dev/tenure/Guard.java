@@ -142,7 +142,7 @@ final class Guard {
     private boolean startThread() {
         try {
             if (!hasThread) {
-                Transport.daemon(this::run).start();
+                Threads.repeating(this::run).start();
                 hasThread = true;
             }
             return true;
@@ -151,13 +151,9 @@ final class Guard {
         }
     }
 
-    private void run() {
+    private void run() throws InterruptedException {
         while (true) {
-            try {
-                Log.warn(pollUntilWarning());
-            } catch (InterruptedException | OutOfMemoryError disturbed) {
-                Waits.pause(Waits.AFTER_ERROR);
-            }
+            Log.warn(pollUntilWarning());
         }
     }
 

@@ -14,7 +14,7 @@ final class HealthMonitor implements AutoCloseable {
     private final RunSettings settings;
     private final RunSignals signals;
     private final Candidacy candidacy;
-    private final Thread thread = Transport.daemon(this::run);
+    private final Thread thread = Threads.repeating(this::run);
     private volatile boolean isClosed;
     private long failures;
 
@@ -37,14 +37,10 @@ final class HealthMonitor implements AutoCloseable {
         thread.interrupt();
     }
 
-    private void run() {
+    private void run() throws InterruptedException {
         while (!isClosed) {
-            try {
-                report(checkOrExplain());
-                TimeUnit.NANOSECONDS.sleep(settings.checkInterval);
-            } catch (InterruptedException | OutOfMemoryError disturbed) {
-                Waits.pause(Waits.AFTER_ERROR);
-            }
+            report(checkOrExplain());
+            TimeUnit.NANOSECONDS.sleep(settings.checkInterval);
         }
     }
 

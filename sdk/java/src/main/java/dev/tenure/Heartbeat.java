@@ -44,12 +44,11 @@ public final class Heartbeat implements AutoCloseable {
     private record Current(Status status, Lease lease, CountDownLatch replaced) {}
 
     private static final Status STOPPED = Status.of(State.STOPPED, "", "", null);
-    private static final long MAX_RETRY_DELAY = Clock.SECOND;
     /** The bound of each wait, in case a wake-up is missed. */
     private static final long MAX_WAIT = Clock.SECOND;
 
     private final Acquire request;
-    private final Thread thread = Transport.daemon(this::run);
+    private final Thread thread = Threads.repeating(this::run);
     private final WaitListener listener = new Listener();
     private volatile Current current = new Current(Status.of(State.WAITING, "", "", null), null, new CountDownLatch(1));
     private volatile boolean isStopRequested;
@@ -142,26 +141,24 @@ public final class Heartbeat implements AutoCloseable {
         }
     }
 
-    private void run() {
-        while (true) {
-            try {
-                TenureException failure = beatUntilStopped();
-                Waits.until(withdrawn::isDone, Clock.now() + Lease.RELEASE_GRACE);
-                publish(Status.of(State.STOPPED, "", "", failure), null);
-                return;
-            } catch (InterruptedException | OutOfMemoryError disturbed) {
-                Waits.pause(Waits.AFTER_ERROR);
-            }
-        }
+    private void run() throws InterruptedException {
+        TenureException failure = beatUntilStopped();
+        Waits.until(withdrawn::isDone, Clock.now() + Lease.RELEASE_GRACE);
+        publish(Status.of(State.STOPPED, "", "", failure), null);
     }
 
     /** Returns the error that retrying cannot cure, or null after a stop. */
     private TenureException beatUntilStopped() throws InterruptedException {
+        long failures = 0;
         for (withdrawal = new CompletableFuture<>(); !isStopping(); withdrawal = new CompletableFuture<>()) {
             Acquire next = request.with(
                     request.terms(), !isFenced, request.onQueued(), request.namespace(), request.retention());
             try {
                 beat(next.run(Long.MAX_VALUE, withdrawal, release -> withdrawn = release, listener).orElseThrow());
+                failures = 0;
+                if (unreported != null) {
+                    pauseBeforeRejoin(0);
+                }
             } catch (TenureException failure) {
                 if (isStopping()) {
                     break;
@@ -171,10 +168,18 @@ public final class Heartbeat implements AutoCloseable {
                 }
                 listener.failed(failure);
                 request.client().transport.warnings.warn("cannot send a heartbeat; retrying", failure);
-                Waits.pause(Math.min(MAX_RETRY_DELAY, request.duration().toNanos() / 10));
+                pauseBeforeRejoin(++failures);
             }
         }
         return null;
+    }
+
+    /** Keeps the nodes that have lost their leases together from coming back together. */
+    private void pauseBeforeRejoin(long failures) {
+        long until = Clock.now() + RenewalPolicy.rejoinDelay(request.duration().toNanos(), failures, Math.random());
+        while (!isStopping() && Clock.now() < until) {
+            Waits.pause(Math.min(until - Clock.now(), MAX_WAIT));
+        }
     }
 
     /** Keeps a lease until it is lost or the heartbeat stops. */

@@ -23,8 +23,10 @@ final class HedgedRelease {
     /** Returns the first response, or throws the failure of the usual attempt. */
     Json send(long timeout) throws InterruptedException {
         List<Future<?>> timers = new ArrayList<>();
+        // With a light load, a silence suggests a frozen replica rather than a busy cluster.
+        boolean isDense = call.transport.endpoints().size() == 1 && call.transport.load.isLight();
         try {
-            for (long delay : Pace.releaseHedges(timeout, call.transport.hedgesDensely())) {
+            for (long delay : Pace.releaseHedges(timeout, isDense)) {
                 timers.add(Cutoff.after(delay, this::startHedge));
             }
             return usual.next(timeout);
@@ -59,12 +61,12 @@ final class HedgedRelease {
         } finally {
             call.transport.releaseHedges.release();
         }
-        usual.close();
+        usual.end(true);
     }
 
     private synchronized void end() {
         ended = true;
-        hedges.forEach(Attempt::close);
-        call.inDoubt |= hedges.stream().anyMatch(Attempt::mayBeSent);
+        hedges.forEach(hedge -> hedge.end(!call.isClosed()));
+        call.inDoubt |= hedges.stream().anyMatch(hedge -> hedge.isSent);
     }
 }

@@ -23,10 +23,6 @@ final class Hold {
             this(stopBefore, renewEvery, 0);
         }
 
-        long nextInterval() {
-            return jitter == 0 ? renewEvery : (long) (renewEvery * (1 + jitter * (2 * Math.random() - 1)));
-        }
-
         /**
          * Returns the terms for a duration. A stopBefore of null means the default. Any other is padded, because the
          * JVM has no unslewed clock, and one that is slowed by 8.3 % misses a tenth of the duration.
@@ -36,18 +32,13 @@ final class Hold {
             return new Terms(stop, duration * 2 / 15);
         }
 
-        /** Returns the time that one replica has for a claim, so that three can be asked within the 2 s of a grant. */
-        long claimTimeout() {
-            return Math.min(renewEvery / 2, 600 * Clock.MILLISECOND);
-        }
-
         /**
          * Tells whether a holder may act on a grant from the queue before it claims it, which it must within 2 s. The
          * clock may have been slewed during the wait, and stopBefore allows for the slew of one duration at most.
          */
         boolean mayActBeforeClaim(long duration, long validFor, long elapsed) {
             long left = safeDuration(validFor) - elapsed;
-            long whole = Math.min(duration, 2 * Clock.SECOND);
+            long whole = Math.min(duration, Renewal.CLAIM_TIME);
             return left >= whole / 2 + stopBefore && left <= whole && validFor <= duration;
         }
 
@@ -75,6 +66,7 @@ final class Hold {
     /** Guards changes of the deadline. Nothing allocates under it, so the {@link Watchdog} may take it. */
     private final Object deadlineLock = new Object();
     private long deadline;
+    private volatile long granted;
     private volatile boolean hasRunOut;
     /** The time after which renewals are refused, once the holder is asked to yield. */
     private long yieldAt = Long.MAX_VALUE;
@@ -83,8 +75,14 @@ final class Hold {
         this.token = token;
         this.terms = terms;
         deadline = sent + safeDuration(duration);
-        due = sent + terms.nextInterval();
+        granted = duration;
+        due = sent + interval(Math.random());
         report.due = due;
+    }
+
+    /** Returns the time from one renewal to the next. A random number of 0.5 gives the mean. */
+    long interval(double random) {
+        return RenewalPolicy.renewalDelay(terms.renewEvery, granted, terms.jitter, random);
     }
 
     /** Returns the part of a duration that a holder may count on, although clocks run at different rates. */
@@ -129,6 +127,7 @@ final class Hold {
                 }
                 deadline = Math.max(deadline, sent + safeDuration(duration));
             }
+            granted = duration;
             failure = null;
             report.due = sent + terms.renewEvery;
             report.lastReason = null;

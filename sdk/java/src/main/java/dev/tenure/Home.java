@@ -26,7 +26,6 @@ final class Home {
     private final Transport transport;
     private final List<Endpoint> ranked;
     private final Map<Endpoint, Long> times = new HashMap<>();
-    private boolean settled;
 
     Home(Transport transport, List<Endpoint> ranked) {
         this.transport = transport;
@@ -35,36 +34,27 @@ final class Home {
 
     /** Moves to the first of the nearest endpoints that answers. */
     void search() {
-        while (!settled) {
-            Endpoint home = nearest();
-            if (home == null || home == transport.current()) {
-                settle(home);
-            } else {
-                probe(home);
-                times.put(home, UNUSABLE);
+        for (Endpoint home = nearest(); ; home = nearest()) {
+            // The pool keeps the connection of the probe only once the client has moved.
+            try (var probe = new Attempt(new Call(transport, () -> PROBE_PATH, null), home, Attempt.Role.PROBE)) {
+                if (home == null || home == transport.current() || answers(probe)) {
+                    var unusable = ranked.stream().filter(it -> times.getOrDefault(it, 0L) == UNUSABLE).toList();
+                    transport.order.endSearch(home, unusable);
+                    transport.pool.prune();
+                    return;
+                }
             }
+            times.put(home, UNUSABLE);
         }
     }
 
-    private void settle(Endpoint home) {
-        settled = true;
-        transport.order.endSearch(home, ranked.stream().filter(it -> times.getOrDefault(it, 0L) == UNUSABLE).toList());
-        transport.pool.prune();
-    }
-
-    /** Settles at a replica if it serves calls. The kernel of a frozen one still accepts connections. */
-    private void probe(Endpoint home) {
-        try (var attempt = new Attempt(new Call(transport, () -> PROBE_PATH, null), home, Attempt.Role.PROBE)) {
-            // The pool keeps the connection only once the client has moved.
-            attempt.onRefusal = refusal -> {
-                if (refusal.reason().equals("LEASE_NOT_FOUND")) {
-                    settle(home);
-                }
-            };
-            attempt.next(PROBE_TIMEOUT);
-            settle(home);
+    /** Tells whether a replica serves calls. The kernel of a frozen one still accepts connections. */
+    private static boolean answers(Attempt probe) {
+        try {
+            probe.next(PROBE_TIMEOUT);
+            return true;
         } catch (TenureException | InterruptedException failure) {
-            // Unless the lease was merely not found, the search goes on.
+            return failure instanceof TenureException refusal && refusal.reason().equals("LEASE_NOT_FOUND");
         }
     }
 
@@ -82,13 +72,13 @@ final class Home {
     }
 
     private static long timeToConnect(Endpoint endpoint) {
-        InetAddress address = endpoint.addresses.first();
+        List<InetAddress> known = endpoint.addresses.list();
         long shortest = UNUSABLE;
-        for (int sample = 0; address != null && sample < SAMPLES && shortest > NEAR; sample++) {
+        for (int sample = 0; !known.isEmpty() && sample < SAMPLES && shortest > NEAR; sample++) {
             LockSupport.parkNanos(PAUSE);
             try (var socket = new Socket(Proxy.NO_PROXY)) {
                 long begun = Clock.now();
-                socket.connect(new InetSocketAddress(address, endpoint.url.port()), CONNECT_TIMEOUT_MS);
+                socket.connect(new InetSocketAddress(known.get(0), endpoint.url.port()), CONNECT_TIMEOUT_MS);
                 shortest = Math.min(shortest, Clock.now() - begun);
             } catch (IOException unreachable) {
                 return UNUSABLE;

@@ -1,5 +1,6 @@
 package dev.tenure;
 
+import dev.tenure.RenewalPolicy.Schedule;
 import dev.tenure.TenureException.Kind;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -12,10 +13,11 @@ final class Keeper {
     private static final long BATCH_WINDOW = 100 * Clock.MILLISECOND;
     private static final int MAX_BATCH = 5000;
     /** The bound of each wait, because timers stand still while the machine is suspended. */
-    private static final long MAX_SLEEP = 250 * Clock.MILLISECOND;
+    static final long MAX_SLEEP = 250 * Clock.MILLISECOND;
     /** The classes that a renewal or a loss may be the first to need. Loading one can take a descriptor. */
     static final List<Class<?>> PRELOADED = List.of(
-            Renewal.class, Renewal.Lane.class, Home.class, LeaseLostException.class, TenureException.class, Kind.class,
+            Renewal.class, Renewal.News.class, Schedule.class, RenewalPolicy.Step.class, RenewalPolicy.Race.class,
+            Home.class, LeaseLostException.class, TenureException.class, Kind.class,
             Mismatch.class, Notice.CheckedFuture.class, Notice.SharedFuture.class, Waits.class, Log.class,
             Report.Missed.class, TermPolicy.Reason.class);
 
@@ -33,6 +35,7 @@ final class Keeper {
         // A class whose initialisation fails on a full heap can never be used.
         Kind.values();
         Attempt.Role.values();
+        Pool.Phase.values();
         System.Logger.Level.values();
         Watchdog.initialise();
         // Linking needs memory too, and this pause follows each failed allocation.
@@ -87,14 +90,14 @@ final class Keeper {
                 .forEach(lease -> lease.hold.report.isSelfReclaimed = true);
     }
 
-    synchronized void wakeBy(long at) {
+    private synchronized void wakeBy(long at) {
         if (at < wakeAt) {
             notifyAll();
         }
     }
 
     /** Replaces all renewals that are in progress, after an error in one of them. */
-    synchronized void restart() {
+    private synchronized void restart() {
         mustRestart = true;
         wakeBy(Clock.now() + Waits.AFTER_ERROR);
     }
@@ -132,7 +135,7 @@ final class Keeper {
         transport.losses.startWriting();
         List<Hold> holds = leases.stream().map(lease -> lease.hold).filter(hold -> !hold.ended.isDone()).toList();
         if (mustRestart) {
-            renewals.forEach(Renewal::end);
+            renewals.forEach(renewal -> renewal.end(false));
             holds.stream().filter(hold -> hold.due == Hold.UNANSWERED).forEach(hold -> hold.due = at);
             mustRestart = false;
         }
@@ -141,23 +144,41 @@ final class Keeper {
                 hold.due = Hold.UNANSWERED;
                 hold.report.sent = Math.min(hold.report.sent, at);
             }
-            renewals.add(new Renewal(this, transport, batch, at));
+            renewals.add(newRenewal(batch, at));
         }
         renewals.removeIf(renewal -> !renewal.advance(at));
-        wakeAt = renewals.stream().mapToLong(Renewal::due).reduce(at + MAX_SLEEP, Math::min);
+        wakeAt = renewals.stream().mapToLong(renewal -> renewal.due).reduce(at + MAX_SLEEP, Math::min);
         holds.forEach(hold -> wakeAt = Math.min(wakeAt, Math.min(hold.due, at + hold.remaining(at))));
         return !leases.isEmpty();
     }
 
-    /** Takes the answer to a renewal. */
-    synchronized void renewed(List<Hold> batch, List<Json> results, long sent) {
-        for (Hold hold : batch) {
-            hold.due = sent + hold.terms.nextInterval();
-            wakeBy(hold.due);
+    private Renewal newRenewal(List<Hold> batch, long at) {
+        long left = batch.stream().mapToLong(hold -> hold.remaining(at)).min().orElseThrow();
+        long interval = batch.stream().mapToLong(hold -> hold.interval(0.5)).min().orElseThrow();
+        var renewal = new Renewal(transport, batch.stream().map(hold -> hold.token).toList(),
+                new Schedule(at, left, interval, transport.load),
+                now -> batch.stream().mapToLong(hold -> hold.remaining(now)).max().orElseThrow(),
+                news -> take(batch, news));
+        renewal.onError = this::restart;
+        return renewal;
+    }
+
+    private synchronized void take(List<Hold> batch, Renewal.News news) {
+        TenureException failure = news.failure();
+        if (failure != null) {
+            transport.replacesToken(failure);
+            for (Hold hold : batch) {
+                hold.failure = failure;
+                hold.report.lastReason = failure.reason().isEmpty() ? hold.report.lastReason : failure.reason();
+            }
+            wakeBy(Clock.now());
+            return;
         }
-        var each = results.iterator();
+        var results = news.results().iterator();
         for (Hold hold : batch) {
-            hold.apply(each.next(), sent);
+            hold.apply(results.next(), news.sent());
+            hold.due = news.sent() + hold.interval(Math.random());
+            wakeBy(hold.due);
             if (!hold.ended.isDone()) {
                 hold.report.sent = Report.NEVER;
             }

@@ -18,16 +18,12 @@ final class LeaderNotifier implements AutoCloseable {
     private final Acquire request;
     private final Consumer<Leader> callback;
     private final BlockingQueue<Leader> queue = new ArrayBlockingQueue<>(MAX_QUEUED);
-    private final Thread watcher = Transport.daemon(() -> repeat(this::watch));
-    private final Thread caller = Transport.daemon(() -> repeat(this::deliver));
+    private final Thread watcher = Threads.repeating(this::watch);
+    private final Thread caller = Threads.repeating(this::deliver);
     private volatile boolean isClosed;
     private long newestToken;
     /** The cluster that was watched last. Only the watcher uses it. */
     private String clusterId = "";
-
-    private interface Loop {
-        void run() throws InterruptedException;
-    }
 
     /** The callback may be null. */
     LeaderNotifier(Acquire request, Consumer<Leader> callback) {
@@ -73,18 +69,6 @@ final class LeaderNotifier implements AutoCloseable {
     private void enqueue(Leader leader) {
         while (!queue.offer(leader)) {
             queue.poll();
-        }
-    }
-
-    /** Runs a loop until it returns, and restarts it after an interrupt or a failed allocation. */
-    private static void repeat(Loop loop) {
-        while (true) {
-            try {
-                loop.run();
-                return;
-            } catch (InterruptedException | OutOfMemoryError disturbed) {
-                Waits.pause(Waits.AFTER_ERROR);
-            }
         }
     }
 

@@ -18,6 +18,9 @@ public final class Lease implements AutoCloseable {
     /** The time for which a release goes on after an interrupt. */
     static final long RELEASE_GRACE = 3 * Clock.SECOND;
     private static final long LOST_RELEASE_TIMEOUT = Clock.SECOND;
+    /** The bound of the repeats of a release. It is long, because holds outlast an outage of the cluster. */
+    private static final long MAX_ABANDONED_TIME = 3600 * Clock.SECOND;
+    private static final long ABANDONED_RETRY_DELAY = 250 * Clock.MILLISECOND;
 
     /** The thread that has acquired the lease. */
     final Thread acquirer = Thread.currentThread();
@@ -58,6 +61,7 @@ public final class Lease implements AutoCloseable {
     private long dataSequence;
     /** The newest publication, which ends with the hold, or null. */
     private volatile Call publication;
+    private volatile boolean isAbandoned;
     private final Notice<LeaseLostException> lossNotice;
     private final Notice<Void> yieldNotice;
 
@@ -580,22 +584,35 @@ public final class Lease implements AutoCloseable {
         isReleaseConfirmed = true;
     }
 
-    /** Repeats the release in the background. */
+    /** Repeats the release in the background, so that nobody waits for the hold to run out. Nothing waits for it. */
     void abandon() {
-        client.abandoned.add(this);
+        long until = Clock.now() + MAX_ABANDONED_TIME;
+        try {
+            if (!isAbandoned) {
+                client.abandoned.execute(() -> Waits.retryOnFullHeap(() -> releaseAgain(until)));
+                isAbandoned = true;
+            }
+        } catch (OutOfMemoryError noThread) {
+            // The release waits for the thread of the next one, or else the lease runs out by itself.
+        }
     }
 
-    /** Repeats the release, and tells whether a replica has answered it or the client is closed. */
-    boolean releaseAgain() throws InterruptedException {
-        Call release = releaseCall(client.transport.timeout, "");
-        try {
-            client.begin(release);
-            release.only();
-            return true;
-        } catch (TenureException failure) {
-            return !failure.isTemporary();
-        } finally {
-            client.end(release);
+    /** Repeats the release until a replica has answered it or the client is closed. */
+    private void releaseAgain(long until) {
+        while (Clock.now() < until) {
+            Call release = releaseCall(client.transport.timeout, "");
+            try {
+                client.begin(release);
+                release.only();
+                return;
+            } catch (TenureException | InterruptedException failure) {
+                if (!(failure instanceof TenureException answer && answer.isTemporary())) {
+                    return;
+                }
+            } finally {
+                client.end(release);
+            }
+            Waits.pause(ABANDONED_RETRY_DELAY);
         }
     }
 

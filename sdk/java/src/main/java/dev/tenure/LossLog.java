@@ -36,7 +36,7 @@ final class LossLog {
     void startWriting() {
         if (!isEmpty() && writers.compareAndSet(0, 1)) {
             try {
-                Threads.startNotice(writer);
+                Threads.start(Threads.NOTICES, writer);
             } catch (OutOfMemoryError full) {
                 writers.set(0);
                 throw full;

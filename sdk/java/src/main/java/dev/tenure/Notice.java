@@ -154,7 +154,7 @@ final class Notice<T> {
         if (!isTold && event.isDone()) {
             if (!waiting.isEmpty()) {
                 Runnable completion = this::completeAll;
-                Threads.startNotice(() -> Waits.retryOnFullHeap(completion));
+                Threads.start(Threads.NOTICES, () -> Waits.retryOnFullHeap(completion));
             }
             isTold = true;
         }

@@ -22,7 +22,7 @@ final class Order {
 
     Order(List<Endpoint> endpoints) {
         this.endpoints = new ArrayList<>(endpoints);
-        sort(current());
+        moveTo(null);
     }
 
     private static long afterSeconds(long least, long most) {
@@ -39,7 +39,7 @@ final class Order {
 
     synchronized void add(Endpoint endpoint) {
         endpoints.add(endpoint);
-        sort(current());
+        moveTo(current());
     }
 
     synchronized void forget(Predicate<Endpoint> gone) {
@@ -50,13 +50,13 @@ final class Order {
     /** Prefers all other endpoints to one that has failed. */
     synchronized void avoid(Endpoint endpoint) {
         markFailed(endpoint);
-        sort(endpoint == current() ? null : current());
+        moveTo(endpoint == current() ? null : current());
     }
 
     /** Makes an endpoint the next to be tried. Null restores the usual order. */
     synchronized void prefer(Endpoint endpoint) {
         preferred = endpoint;
-        sort(current());
+        moveTo(current());
     }
 
     /** Goes on with an endpoint that has answered a renewal in place of the current one. */
@@ -64,7 +64,7 @@ final class Order {
         if (endpoint != current()) {
             markFailed(current());
         }
-        sort(endpoint);
+        moveTo(endpoint);
     }
 
     /** Returns the endpoints by their rank if a search is due, and else none. */
@@ -82,7 +82,7 @@ final class Order {
         if (searchDue == NEVER) {
             failed.clear();
             unusable.forEach(this::markFailed);
-            sort(home == null ? current() : home);
+            moveTo(home == null ? current() : home);
         }
     }
 
@@ -97,7 +97,8 @@ final class Order {
         postponeSearch();
     }
 
-    private void sort(Endpoint first) {
+    /** Sorts the endpoints, and begins with this one unless it is null. */
+    synchronized void moveTo(Endpoint first) {
         endpoints.sort(Comparator.<Endpoint, Boolean>comparing(endpoint -> endpoint != first)
                 .thenComparing(endpoint -> endpoint != preferred)
                 .thenComparingInt(failed::indexOf).thenComparing(BY_RANK));

@@ -38,6 +38,7 @@ final class Outage {
     }
 
     private static boolean covers(Map<Endpoint, Integer> counts, List<Endpoint> endpoints) {
-        return endpoints.stream().allMatch(each -> counts.getOrDefault(each, 0) >= Math.max(1, each.addresses.count()));
+        return endpoints.stream()
+                .allMatch(each -> counts.getOrDefault(each, 0) >= Math.max(1, each.addresses.list().size()));
     }
 }

@@ -9,9 +9,8 @@ final class Pace {
     private static final int MAX_MISSES = 8;
     /** What a client has recently seen of response times. */
     static final class Latency {
-        volatile boolean wasRenewalSlow;
         private volatile long shortUntil = Long.MIN_VALUE;
-        private int silences;
+        volatile int silences;
         private long lastSilence = Long.MIN_VALUE;
 
         /** Counts a silent attempt. Those that overlap count once, because one frozen replica explains them all. */
@@ -21,21 +20,8 @@ final class Pace {
                 lastSilence = at;
             }
         }
-
-        synchronized void noteResponse() {
-            silences = 0;
-        }
-
-        synchronized int silences() {
-            return silences;
-        }
     }
 
-    /** Behind one address, a renewal gets more hedges if the previous one was answered within this time. */
-    private static final long FAST_RENEWAL = Clock.SECOND;
-    static final int USUAL_HEDGES = 2;
-    private static final int MAX_HEDGES = 10;
-    private static final long MIN_HEDGE_SPACING = 100 * Clock.MILLISECOND;
     /** The delays that follow from the time that a lease has left stay within these bounds. */
     private static final long MIN_URGENT_DELAY = 10 * Clock.MILLISECOND;
     private static final long MAX_URGENT_DELAY = 250 * Clock.MILLISECOND;
@@ -57,7 +43,6 @@ final class Pace {
     private int misses;
     private long sent;
     private long timeout;
-    private int silences;
     private int shortAttempts;
     private boolean openedFast;
     private boolean hasWorked;
@@ -67,8 +52,8 @@ final class Pace {
         usual = Math.min(requestTimeout / 3, Transport.ATTEMPT_TIMEOUT);
     }
 
-    /** Returns the longest wait for a retry or for the name server, if a renewal began with this much time left. */
-    static long maxBackoff(long left) {
+    /** Returns the longest wait for the name server, if a renewal began with this much time left. */
+    static long lookupWait(long left) {
         return Math.min(Math.max(left / 10, MIN_URGENT_DELAY), MAX_URGENT_DELAY);
     }
 
@@ -77,42 +62,20 @@ final class Pace {
         return Math.min(Math.max(left / 4, MIN_URGENT_DELAY), MAX_URGENT_DELAY);
     }
 
-    /** Tells whether a response time suggests a busy cluster, which dense hedges would only load further. */
-    static boolean isRenewalSlow(long took, long interval) {
-        return took > Math.min(FAST_RENEWAL, interval);
-    }
-
-    /** Returns the times of the hedges of a renewal, counted from its first attempt. */
-    static List<Long> hedgeDelays(long interval, long left, boolean isDense) {
-        long first = left / 2;
-        long spacing = Math.max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING);
-        List<Long> dense = LongStream.iterate(first, delay -> delay < left, delay -> delay + spacing)
-                .limit(MAX_HEDGES).boxed().toList();
-        return isDense && dense.size() > USUAL_HEDGES ? dense : List.of(first, Math.max(first, interval) * 3 / 2);
-    }
-
     /** Returns the times of the hedges of an attempt to release, counted from that attempt. */
     static List<Long> releaseHedges(long timeout, boolean isDense) {
         return LongStream.iterate(SHORT_TIMEOUT, delay -> isDense && delay < timeout, delay -> delay + SHORT_TIMEOUT)
                 .limit(SHORT_ATTEMPTS).boxed().toList();
     }
 
-    /** Tells whether the only reachable endpoint gets another attempt. The silence is that of its newest one. */
-    static boolean isFallbackDue(long pending, long silence, long left, boolean wasSlow) {
-        return pending <= (wasSlow ? 1 : MAX_HEDGES) && silence >= Math.max(left / MAX_HEDGES, MIN_HEDGE_SPACING);
-    }
-
-    /**
-     * Returns the timeout of the next attempt. Each round through the replicas allows more time than the first. A call
-     * that begins with less than the usual time, as a claim does, goes by its own silences.
-     */
+    /** Returns the timeout of the next attempt. Each round through the replicas allows more time than the first. */
     long begin(long at, long deadline, long first, long round) {
         long allowed = Math.min(Math.min(first, Transport.ATTEMPT_TIMEOUT) * round, Transport.ATTEMPT_TIMEOUT);
         isShort = shortAttempts > 0;
         if (isShort) {
             shortAttempts--;
             allowed = Math.min(allowed, SHORT_TIMEOUT);
-        } else if ((first < usual ? silences : latency.silences()) >= SILENCES_UNTIL_SLOW) {
+        } else if (first >= usual && latency.silences >= SILENCES_UNTIL_SLOW) {
             allowed = Math.max(allowed, 2 * usual);
         }
         // A stream must outlast the change to slow responses, so its last attempt is not cut short.
@@ -131,12 +94,11 @@ final class Pace {
     /** Notes the first message of an attempt, or an error from a replica. */
     void answered(long at) {
         openedFast = at - sent <= FAST_OPEN;
-        silences = 0;
         if (at - sent > SHORT_TIMEOUT) {
             latency.shortUntil = Long.MIN_VALUE;
         }
         if (at - sent < usual) {
-            latency.noteResponse();
+            latency.silences = 0;
         }
     }
 
@@ -157,11 +119,8 @@ final class Pace {
             answered(at);
         } else if (isShort) {
             return isSilent && hasWorked;
-        } else if (isSilent && failure.kind() == TenureException.Kind.OUTCOME_UNKNOWN) {
-            silences++;
-            if (timeout >= usual) {
-                latency.noteSilence(sent, at);
-            }
+        } else if (isSilent && failure.kind() == TenureException.Kind.OUTCOME_UNKNOWN && timeout >= usual) {
+            latency.noteSilence(sent, at);
         }
         return heard;
     }

@@ -5,17 +5,7 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 
 /** Certificates or a key, in a file or in memory. Its string form names it, and never shows the content. */
-final class PemSource {
-    private final String name;
-    private final Path file;
-    private final byte[] content;
-
-    private PemSource(String name, Path file, byte[] content) {
-        this.name = name;
-        this.file = file;
-        this.content = content;
-    }
-
+record PemSource(String name, Path file, byte[] content) {
     /** Returns null if there is no file. */
     static PemSource ofFile(Path file) {
         return file == null ? null : new PemSource(file.toString(), file, null);

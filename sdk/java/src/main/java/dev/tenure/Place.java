@@ -28,7 +28,7 @@ final class Place {
     private volatile Guard.Registration registration = Guard.Registration.NONE;
     private boolean mayExist;
     private Call call;
-    private boolean stopped;
+    private volatile boolean stopped;
 
     Place(Acquire request, int count) {
         this.request = request;
@@ -52,11 +52,9 @@ final class Place {
 
     /** Puts each new offer into the queue, and repeats the request until it is stopped or the place is gone. */
     void follow(BlockingQueue<Offer> offers) throws InterruptedException {
-        while (true) {
+        while (!stopped) {
             try {
-                if (!followOnce(offers)) {
-                    return;
-                }
+                followOnce(offers);
             } catch (OutOfMemoryError full) {
                 // An offer that was dropped is not claimed, and so is made again with a new token.
                 Waits.pause(Waits.AFTER_ERROR);
@@ -65,14 +63,10 @@ final class Place {
         }
     }
 
-    /** Follows one call to its end, and returns false if the place is stopped. */
-    private boolean followOnce(BlockingQueue<Offer> offers) throws InterruptedException {
-        Call next = nextCall();
-        if (next == null) {
-            return false;
-        }
+    /** Follows one call to its end. */
+    private void followOnce(BlockingQueue<Offer> offers) throws InterruptedException {
         try {
-            checkEnd(listen(next, offers));
+            checkEnd(listen(nextCall(), offers));
             known.clear();
         } catch (TenureException failure) {
             if (!joined.isDone() || !failure.isTemporary()) {
@@ -80,7 +74,6 @@ final class Place {
             }
             request.client().transport.warnings.warn("a worker cannot reach its group; retrying", failure);
         }
-        return true;
     }
 
     synchronized void stop() {
@@ -108,7 +101,10 @@ final class Place {
                 throw TenureException.unknown("the response is neither a queue position nor an offer");
             }
         };
-        return stopped ? null : call;
+        if (stopped) {
+            call.close();
+        }
+        return call;
     }
 
     /** Follows the request, and returns its last message. */

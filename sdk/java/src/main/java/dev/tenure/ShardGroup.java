@@ -5,7 +5,6 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
-import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalInt;
@@ -226,11 +225,10 @@ public final class ShardGroup implements AutoCloseable {
      * it is released like any other shard that the program has not taken.
      */
     private void claim(List<Offer> batch) throws InterruptedException {
-        var items = batch.stream().map(offer -> Map.of("token", offer.token())).toList();
-        Call renewal = request.claimCall(items, this::checkActive);
-        List<Json> results = Collections.nCopies(batch.size(), new Json(null));
+        List<Long> tokens = batch.stream().map(Offer::token).toList();
+        var claimed = new Renewal.News(Collections.nCopies(batch.size(), new Json(null)), Clock.now(), null);
         try {
-            results = renewal.only().list("results");
+            claimed = Renewal.claim(request, tokens, Clock.now() + client.transport.timeout, this::checkActive);
         } catch (TenureException failure) {
             // The request for the place decides when rejected credentials end the group.
             if (failure.isTemporary() || failure.isUnauthenticated()) {
@@ -241,10 +239,10 @@ public final class ShardGroup implements AutoCloseable {
         }
         for (int at = 0; at < batch.size(); at++) {
             Offer offer = batch.get(at);
-            Json renewed = results.get(at).get("renewed");
+            Json renewed = claimed.results().get(at).get("renewed");
             long duration = renewed.duration("duration").toNanos();
-            var hold = new Hold(offer.token(), request.terms(), renewal.attemptSent, duration);
-            hold.askToYield(renewed, renewal.attemptSent);
+            var hold = new Hold(offer.token(), request.terms(), claimed.sent(), duration);
+            hold.askToYield(renewed, claimed.sent());
             hold.report.isReceived = false;
             var shard = new Lease(request, OptionalInt.of(offer.number()), hold, shards);
             // A shard that was never claimed is not a loss.

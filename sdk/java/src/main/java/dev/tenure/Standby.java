@@ -3,7 +3,6 @@ package dev.tenure;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
-import java.nio.channels.SocketChannel;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -19,19 +18,10 @@ import java.util.regex.Pattern;
  * never counts against an endpoint. It takes a thread only while it is being marked.
  */
 final class Standby {
-    /** The bounds of a random delay, in seconds. */
-    private record Delay(long least, long most) {
-        Delay times(long factor) {
-            return new Delay(least * factor, most * factor);
-        }
-    }
-
-    /** The delay after the first announced renewal. A short-lived command ends before it. */
-    private static final Delay FIRST = new Delay(2, 10);
-    /** The delay before a later try, which keeps the handshakes of new standbys out of a failover. */
-    private static final Delay LATER = new Delay(30, 60);
+    /** The shortest delay before a later try, which keeps the handshakes of new standbys out of a failover. */
+    private static final long LATER = 30 * Clock.SECOND;
     private static final int MAX_DOUBLINGS = 4;
-    private static final Delay REFRESH = new Delay(60, 120);
+    private static final long REFRESH = 60 * Clock.SECOND;
     private static final long MARK_TIMEOUT = 5 * Clock.SECOND;
     private static final int MAX_PER_PROCESS = 4096;
     private static final int PER_PROCESS_IF_UNKNOWN = 128;
@@ -46,15 +36,11 @@ final class Standby {
     /** The endpoint of the last try, or null. */
     private Endpoint tried;
     private long rejections;
-    /** The connection while a renewal may take it, or null. */
-    private Connection offered;
+    /** The standby, which counts among those of the process, or null. No renewal takes it while it is being marked. */
+    private Connection connection;
+    private boolean isMarking;
     /** The next try or refresh. It is null while no standby is wanted. */
     private Future<?> timer;
-    /** The number of plans so far, by which a timer that was cancelled too late does nothing. */
-    private long plans;
-    /** The way to end a marking that is in progress, or null. */
-    private Cutoff marking;
-    private boolean isCounted;
     private boolean isClosed;
 
     Standby(Transport transport, boolean isOn) {
@@ -85,12 +71,7 @@ final class Standby {
         try {
             // An IPv6 address has many spellings. Text in brackets never goes to the name server.
             String spelled = IPV6.matcher(host).matches() ? InetAddress.getByName(host).getHostAddress() : host;
-            for (InetAddress address : known) {
-                if (address.getHostAddress().equals(spelled)) {
-                    return true;
-                }
-            }
-            return false;
+            return known.stream().anyMatch(address -> address.getHostAddress().equals(spelled));
         } catch (UnknownHostException malformed) {
             return false;
         }
@@ -114,36 +95,32 @@ final class Standby {
         return endpoint.url.secure() && isDirect(announced, endpoint.addresses.list(), endpoint.url.port());
     }
 
-    /** Notes the response to a renewal. */
+    /** Notes the response to a renewal. If that shows a light load, it ends the spares. */
     synchronized void renewed(Endpoint endpoint, String announced) {
         inUse = !isClosed && provesDirect(endpoint, announced) ? announced : "";
-        if (offered != null && (tried == endpoint || !offered.isAlive())) {
+        if (connection != null && !isMarking && (tried == endpoint || !connection.isAlive())) {
             discard();
         }
-        if (timer == null && isWanted()) {
-            plan(FIRST);
+        if (transport.load.isLight()) {
+            Connection spare = transport.pool.endSpares(transport.endpoints().stream()
+                    .filter(other -> other != endpoint && connection == null && isWanted()).toList());
+            if (spare != null && adopt(spare)) {
+                plan(Clock.SECOND, 2);
+            }
+        }
+        if (timer == null) {
+            // A short-lived command ends before this.
+            plan(2 * Clock.SECOND, 5);
         }
     }
 
     /** Returns the standby if it leads to this endpoint and is open, or else null. */
     synchronized Connection take(Endpoint endpoint) {
-        if (offered == null || tried != endpoint) {
-            return null;
-        }
-        Connection taken = null;
-        if (offered.isAlive()) {
-            taken = offered;
-            offered = null;
-        }
-        end();
-        return taken;
+        return connection != null && !isMarking && tried == endpoint && connection.isAlive() ? withdraw() : null;
     }
 
     synchronized void close() {
         isClosed = true;
-        if (marking != null) {
-            marking.cut();
-        }
         discard();
     }
 
@@ -151,111 +128,92 @@ final class Standby {
         return !isClosed && !inUse.isEmpty() && transport.pool.holds.get() > 0 && transport.endpoints().size() > 1;
     }
 
-    private void plan(Delay delay) {
-        long plan = ++plans;
-        long nanos = ThreadLocalRandom.current().nextLong(delay.least() * Clock.SECOND, delay.most() * Clock.SECOND);
-        timer = Cutoff.after(nanos, () -> begin(plan));
-    }
-
-    /** Ends a standby that no renewal has asked for. Its replica may have failed, and so loses its preference. */
-    private void discard() {
-        end();
-        transport.order.prefer(null);
-    }
-
-    /** Closes the connection if there is one, and plans the next try if there is to be one. */
-    private void end() {
-        if (offered != null) {
-            offered.close();
-        }
-        if (isCounted) {
-            COUNT.decrementAndGet();
-        }
+    /** Plans the next try or refresh, if there is to be one, after this delay or up to so many times as long. */
+    private void plan(long least, long factor) {
         if (timer != null) {
             timer.cancel(false);
         }
-        offered = null;
-        isCounted = false;
-        timer = null;
-        plans++;
-        if (isWanted()) {
-            plan(LATER.times(backoff(rejections)));
-        }
+        long delay = ThreadLocalRandom.current().nextLong(least, least * factor);
+        timer = connection != null || isWanted() ? Cutoff.after(delay, this::refresh) : null;
     }
 
-    /** Begins to open a standby, or to mark the present one again. No renewal can take it during that time. */
-    private synchronized void begin(long plan) {
-        if (plan != plans) {
-            return;
-        }
-        List<Endpoint> endpoints = transport.endpoints();
-        Connection present = offered;
-        if (!isWanted() || endpoints.size() < 2 || present != null && !endpoints.contains(tried)) {
+    /** Makes a connection the standby, and tells whether the process has room for it. */
+    private boolean adopt(Connection adopted) {
+        connection = adopted;
+        tried = adopted.endpoint;
+        if (COUNT.incrementAndGet() > cap(descriptorLimit())) {
             discard();
-            return;
-        } else if (present == null) {
-            // If the client has moved to the endpoint of the last try, that is not among the others.
-            tried = next(endpoints.subList(1, endpoints.size()), tried);
-            rejections++;
-            isCounted = true;
-            COUNT.incrementAndGet();
         }
-        Endpoint endpoint = tried;
-        var cutoff = new Cutoff();
-        cutoff.guard(present);
-        offered = null;
-        marking = cutoff;
-        if (!Threads.tryStart(() -> refresh(endpoint, present, cutoff))) {
-            settle(null, cutoff);
+        return connection != null;
+    }
+
+    /** Returns the connection, or null, and plans the next try. */
+    private Connection withdraw() {
+        Connection withdrawn = connection;
+        connection = null;
+        COUNT.addAndGet(withdrawn == null ? 0 : -1);
+        plan(LATER * backoff(rejections), 2);
+        return withdrawn;
+    }
+
+    /** Closes a standby that no renewal has taken. Its replica may have failed, and so loses its preference. */
+    private void discard() {
+        if (connection != null) {
+            connection.close();
+        }
+        withdraw();
+        transport.order.prefer(null);
+    }
+
+    /** Begins to open a standby, or to mark the present one again. */
+    private synchronized void refresh() {
+        List<Endpoint> endpoints = transport.endpoints();
+        // If the client has moved to the endpoint of the last try, that is not among the others.
+        List<Endpoint> others = endpoints.subList(1, endpoints.size());
+        if (isMarking) {
+            return;
+        } else if (!isWanted() || others.isEmpty() || connection != null && !endpoints.contains(tried)) {
+            discard();
+        } else if (connection == null && !transport.load.isLight()) {
+            plan(LATER, 2);
+        } else if (connection != null || adopt(new Connection(next(others, tried)))) {
+            Connection marked = connection;
+            isMarking = Threads.tryStart(() -> mark(marked));
+            if (!isMarking) {
+                discard();
+            }
         }
     }
 
-    private void refresh(Endpoint endpoint, Connection present, Cutoff cutoff) {
-        Connection accepted = null;
+    /** Asks the replica to accept a connection as a standby. The request has no token. */
+    private void mark(Connection marked) {
+        boolean isAccepted = false;
         try {
-            if (present != null || COUNT.get() <= cap(descriptorLimit())) {
-                accepted = mark(endpoint, present, cutoff);
-            }
-        } catch (IOException | InterruptedException | RuntimeException failure) {
+            marked.expireIn(MARK_TIMEOUT);
+            marked.open(Long.MAX_VALUE);
+            Url url = marked.endpoint.url;
+            marked.exchange(("GET " + url.path() + "/livez HTTP/1.1\r\nHost: " + url.authority() + "\r\nUser-Agent: "
+                    + Transport.USER_AGENT + "\r\nTenure-Standby: keep\r\n\r\n").getBytes(StandardCharsets.UTF_8));
+            marked.read(false);
+            marked.cancelExpiry();
+            isAccepted = marked.isReusable() && provesDirect(marked.endpoint, marked.announcement);
+        } catch (Exception failure) {
             // The next try goes to another replica.
         } finally {
-            settle(accepted, cutoff);
-        }
-    }
-
-    /** Returns the connection if its replica accepts it as a standby, or else null. The request has no token. */
-    private static Connection mark(Endpoint endpoint, Connection present, Cutoff cutoff)
-            throws IOException, InterruptedException {
-        Future<?> timeout = Cutoff.after(MARK_TIMEOUT, cutoff::cut);
-        try {
-            Connection connection = present;
-            if (connection == null) {
-                var dial = new Dial(endpoint.addresses, endpoint.url.port(), Long.MAX_VALUE);
-                SocketChannel channel = dial.connect(cutoff);
-                cutoff.guard(channel);
-                connection = endpoint.open(channel);
-            }
-            String request = "GET " + endpoint.url.path() + "/livez HTTP/1.1\r\nHost: " + endpoint.url.authority()
-                    + "\r\nUser-Agent: " + Transport.USER_AGENT + "\r\nTenure-Standby: keep\r\n\r\n";
-            connection.exchange(request.getBytes(StandardCharsets.UTF_8));
-            connection.read(false);
-            return connection.isReusable() && provesDirect(endpoint, connection.announcement) ? connection : null;
-        } finally {
-            timeout.cancel(false);
+            settle(marked, isAccepted);
         }
     }
 
     /** Offers a connection that was accepted, unless it leads to the replica in use. */
-    private synchronized void settle(Connection accepted, Cutoff cutoff) {
-        marking = null;
-        if (accepted == null || isClosed || accepted.announcement.equals(inUse)) {
-            cutoff.cut();
-            discard();
-        } else {
+    private synchronized void settle(Connection marked, boolean isAccepted) {
+        isMarking = false;
+        if (isAccepted && !isClosed && !marked.announcement.equals(inUse)) {
             rejections = 0;
-            offered = accepted;
             transport.order.prefer(tried);
-            plan(REFRESH);
+            plan(REFRESH, 2);
+        } else {
+            rejections++;
+            discard();
         }
     }
 }

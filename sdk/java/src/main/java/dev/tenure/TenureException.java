@@ -130,7 +130,7 @@ public final class TenureException extends RuntimeException {
     }
 
     /** Reads an error answer. One without an ErrorInfo of Tenure comes from a proxy, and proves nothing. */
-    static TenureException ofAnswer(String url, int httpStatus, Json error) {
+    static TenureException ofAnswer(String url, int httpStatus, Json error, boolean wasServed) {
         var info = new Json(null);
         Duration delay = Duration.ZERO;
         for (Json detail : error.list("details")) {
@@ -138,7 +138,8 @@ public final class TenureException extends RuntimeException {
             delay = detail.has("retryDelay") ? detail.duration("retryDelay") : delay;
         }
         String reason = info.text("reason");
-        if (reason.isEmpty() && (httpStatus == 404 || httpStatus == 405)) {
+        // Once a replica has served the client, this is no sign of a wrong port: a restarted proxy may lack its route.
+        if (reason.isEmpty() && !wasServed && (httpStatus == 404 || httpStatus == 405)) {
             String text = url + ": " + Mismatch.WRONG_PORT + " (HTTP status " + httpStatus + ")";
             return new TenureException(Kind.OUTCOME_UNKNOWN, text, new Mismatch(Mismatch.WRONG_PORT, null));
         } else if (reason.isEmpty()) {

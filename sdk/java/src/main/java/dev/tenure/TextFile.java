@@ -1,11 +1,10 @@
 package dev.tenure;
 
 import java.io.IOException;
-import java.nio.ByteBuffer;
-import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Arrays;
 import java.util.regex.Pattern;
 
 /** Reads the files of credentials. Its errors name the option, and never show the content. */
@@ -36,17 +35,12 @@ final class TextFile {
 
     /** Returns UTF-8 text. The source is the name for the error. */
     static String decode(Object source, byte[] content) throws IOException {
-        String problem = source + " is not UTF-8 text: save it as UTF-8, not as UTF-16";
-        try {
-            String text = StandardCharsets.UTF_8.newDecoder().decode(ByteBuffer.wrap(content)).toString();
-            // NULs are valid UTF-8, but come from a wider encoding.
-            if (text.contains("\0")) {
-                throw new IOException(problem);
-            }
-            return text;
-        } catch (CharacterCodingException malformed) {
-            throw new IOException(problem, malformed);
+        String text = new String(content, StandardCharsets.UTF_8);
+        // Malformed bytes do not survive the round trip. NULs are valid UTF-8, but come from a wider encoding.
+        if (!Arrays.equals(text.getBytes(StandardCharsets.UTF_8), content) || text.contains("\0")) {
+            throw new IOException(source + " is not UTF-8 text: save it as UTF-8, not as UTF-16");
         }
+        return text;
     }
 
     /** Removes a byte order mark, and the spaces and line breaks around a value. */

@@ -10,10 +10,14 @@ import java.util.concurrent.TimeUnit;
  * stands by for their renewals and for telling of their loss.
  */
 final class Threads {
+    interface Loop {
+        void run() throws InterruptedException;
+    }
+
     /** The reserve for a renewal and its two hedges. */
-    private static final ThreadPoolExecutor RENEWALS = reserve(3);
+    static final ThreadPoolExecutor RENEWALS = reserve(3);
     /** The reserve for the futures of the program, whose actions may block. */
-    private static final ThreadPoolExecutor NOTICES = reserve(1);
+    static final ThreadPoolExecutor NOTICES = reserve(1);
     private static final List<ThreadPoolExecutor> RESERVES = List.of(RENEWALS, NOTICES);
     private static int users;
 
@@ -77,15 +81,26 @@ final class Threads {
         }
     }
 
-    static void startRenewal(Runnable attempt) {
-        if (!tryStart(attempt)) {
-            RENEWALS.execute(attempt);
+    /** Runs a task on a thread of its own, or else on a reserve, and tells whether it has its own. */
+    static boolean start(ThreadPoolExecutor reserve, Runnable task) {
+        boolean hasOwn = tryStart(task);
+        if (!hasOwn) {
+            reserve.execute(task);
         }
+        return hasOwn;
     }
 
-    static void startNotice(Runnable notice) {
-        if (!tryStart(notice)) {
-            NOTICES.execute(notice);
-        }
+    /** Returns a daemon thread that runs a loop until it returns, and restarts it after an interrupt or a full heap. */
+    static Thread repeating(Loop loop) {
+        return Transport.daemon(() -> {
+            while (true) {
+                try {
+                    loop.run();
+                    return;
+                } catch (InterruptedException | OutOfMemoryError disturbed) {
+                    Waits.pause(Waits.AFTER_ERROR);
+                }
+            }
+        });
     }
 }

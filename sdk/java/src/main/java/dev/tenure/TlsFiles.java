@@ -6,6 +6,7 @@ import java.security.KeyStore;
 import java.security.cert.Certificate;
 import java.security.cert.X509Certificate;
 import java.util.Arrays;
+import java.util.concurrent.Callable;
 import java.util.concurrent.locks.ReentrantLock;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.SSLContext;
@@ -58,28 +59,22 @@ final class TlsFiles {
     SSLContext context(Warnings warnings) throws GeneralSecurityException {
         lock.lock();
         try {
-            return reload(warnings);
+            boolean changed = reload(this::loadAuthorities, "the last good CA certificates stay in use", warnings);
+            changed |= reload(this::loadIdentity, "the last good certificate and key stay in use", warnings);
+            context = changed ? newContext() : context;
+            return context;
         } finally {
             lock.unlock();
         }
     }
 
-    private SSLContext reload(Warnings warnings) throws GeneralSecurityException {
-        boolean changed = false;
+    private static boolean reload(Callable<Boolean> load, String warning, Warnings warnings) {
         try {
-            changed = loadAuthorities();
-        } catch (IOException | GeneralSecurityException error) {
-            warnings.warn("the last good CA certificates stay in use", error);
+            return load.call();
+        } catch (Exception error) {
+            warnings.warn(warning, error);
+            return false;
         }
-        try {
-            changed |= loadIdentity();
-        } catch (IOException error) {
-            warnings.warn("the last good certificate and key stay in use", error);
-        }
-        if (changed) {
-            context = newContext();
-        }
-        return context;
     }
 
     private SSLContext newContext() throws GeneralSecurityException {

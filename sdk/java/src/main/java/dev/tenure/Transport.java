@@ -2,12 +2,12 @@ package dev.tenure;
 
 import dev.tenure.TenureException.Kind;
 import java.nio.charset.StandardCharsets;
+import java.util.Comparator;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Semaphore;
-import java.util.function.Predicate;
 
 /** The replicas of a client. Calls go to one of them until that fails, and then to the next. */
 final class Transport {
@@ -31,6 +31,7 @@ final class Transport {
     final Semaphore releaseHedges = new Semaphore(32);
     /** A flag that is set once a replica has answered, which proves the settings right. */
     volatile boolean served;
+    volatile RenewalPolicy.Load load = RenewalPolicy.Load.INITIAL;
     private final Callable<String> token;
     /** The discovery, or null if it is switched off. */
     private final Discovery discovery;
@@ -62,6 +63,19 @@ final class Transport {
         return order.list();
     }
 
+    /** Returns the endpoints. If asked, that of the connection which is reserved for renewals comes first. */
+    List<Endpoint> endpoints(boolean beginsWithReserved) {
+        Endpoint reserved = beginsWithReserved ? pool.reserved() : null;
+        return endpoints().stream().sorted(Comparator.comparing(each -> each != reserved)).toList();
+    }
+
+    /** Returns an open connection if there is one, or else one that is still to be opened. */
+    Connection connection(Endpoint endpoint, Call call, boolean mayTakeStandby) {
+        Connection open = pool.take(endpoint, call.mayTakeReserved);
+        open = open == null && mayTakeStandby ? standby.take(endpoint) : open;
+        return open == null ? new Connection(endpoint) : open;
+    }
+
     /** Returns the endpoint for the next attempt. */
     synchronized Endpoint current() {
         if (!used) {
@@ -72,12 +86,16 @@ final class Transport {
         return order.current();
     }
 
-    /** Prefers all other endpoints to this one. */
-    void avoid(Endpoint endpoint) {
+    /** Prefers all other endpoints to this one, and first one with a spare if no connection could be made. */
+    void avoid(Endpoint endpoint, boolean hasConnected) {
         order.avoid(endpoint);
+        Connection spare = hasConnected ? null : pool.findSpare(endpoints());
+        if (spare != null) {
+            order.moveTo(spare.endpoint);
+        }
         pool.prune();
         if (discovery != null) {
-            discovery.hurry();
+            discovery.isUrgent = true;
         }
     }
 
@@ -87,8 +105,11 @@ final class Transport {
         pool.prune();
     }
 
-    synchronized void answered(Endpoint endpoint) {
+    synchronized void answered(Endpoint endpoint, boolean isFirstMessage) {
         served = true;
+        if (isFirstMessage) {
+            pool.closeParked(Pool.Phase.OPENING);
+        }
         if (closed) {
             return;
         }
@@ -101,16 +122,7 @@ final class Transport {
         }
     }
 
-    void add(Endpoint endpoint) {
-        order.add(endpoint);
-    }
-
-    void forget(Predicate<Endpoint> gone) {
-        order.forget(gone);
-        pool.prune();
-    }
-
-    /** Closes the idle connections. Later calls, such as a repeated release, each have a connection of their own. */
+    /** Closes the unused connections. Later calls, such as a repeated release, each have a connection of their own. */
     synchronized void close() {
         closed = true;
         standby.close();
@@ -173,10 +185,5 @@ final class Transport {
 
     Json unary(String path, Object body) throws InterruptedException {
         return new Call(this, () -> path, body).only();
-    }
-
-    /** Tells whether a silence suggests a frozen replica behind the only endpoint, rather than a busy cluster. */
-    boolean hedgesDensely() {
-        return endpoints().size() == 1 && !latency.wasRenewalSlow;
     }
 }

@@ -46,7 +46,6 @@ public final class Watch implements AutoCloseable {
     private final List<Json> rawEvents = new ArrayList<>();
     private final Client client;
     private final Call call;
-    private final List<Event> events = new ArrayList<>();
     private long seen;
     /** The contact, or null before the first call. */
     private Contact contact;
@@ -59,7 +58,6 @@ public final class Watch implements AutoCloseable {
         this.client = client;
         seen = afterRevision;
         call = new Call(client.transport, () -> {
-            events.clear();
             rawEvents.clear();
             return path + "&afterRevision=" + seen + "&sendInitial=" + (sendInitial && seen == 0);
         }, null);
@@ -150,7 +148,6 @@ public final class Watch implements AutoCloseable {
 
     /** Waits for the next update on this thread, and accepts one from a replica without a quorum. */
     Update read() throws InterruptedException {
-        events.clear();
         rawEvents.clear();
         while (true) {
             Json message = call.next();
@@ -159,12 +156,7 @@ public final class Watch implements AutoCloseable {
                 throw TenureException.otherCluster(reached, clusterId);
             }
             clusterId = reached;
-            for (Json event : message.list("events")) {
-                rawEvents.add(event);
-                events.add(new Event(event.text("type"), LeaseInfo.of(event.get("lease")),
-                        event.text("previousHolder"), event.text("reason"), event.number("revision"),
-                        event.optional("result").map(HoldResult::of)));
-            }
+            rawEvents.addAll(message.list("events"));
             // The initial state has no bookmark until it is complete, and a watch cannot resume in the middle of it.
             if (message.has("bookmark")) {
                 if (contact != null) {
@@ -175,7 +167,9 @@ public final class Watch implements AutoCloseable {
                 wasStale = message.text("stale").equals("true");
                 lastEvents = List.copyOf(rawEvents);
                 seen = Math.max(seen, message.number("bookmark"));
-                return new Update(List.copyOf(events), seen);
+                return new Update(lastEvents.stream().map(event -> new Event(event.text("type"),
+                        LeaseInfo.of(event.get("lease")), event.text("previousHolder"), event.text("reason"),
+                        event.number("revision"), event.optional("result").map(HoldResult::of))).toList(), seen);
             }
         }
     }

@@ -113,8 +113,8 @@ final class CredentialTests {
 
     public static void thePatienceWithRejectionsCountsFromTheFirstOfASeries() {
         var details = List.of(Map.of("domain", "tenure.dev", "reason", "CREDENTIALS_INVALID"));
-        var rejection =
-                TenureException.ofAnswer("", 401, new Json(Map.of("status", "UNAUTHENTICATED", "details", details)));
+        var error = new Json(Map.of("status", "UNAUTHENTICATED", "details", details));
+        var rejection = TenureException.ofAnswer("", 401, error, false);
         var grace = new CredentialGrace(new Warnings());
         equal(grace.retries(rejection, 10, 0), false);
         grace.accepted(null);

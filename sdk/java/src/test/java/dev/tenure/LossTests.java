@@ -76,7 +76,7 @@ final class LossTests {
         try (var silent = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"))) {
             Url url = Url.parse("127.0.0.1:" + silent.getLocalPort(), false).orElseThrow();
             var endpoint = new Endpoint(client.transport, url);
-            client.transport.add(endpoint);
+            client.transport.order.add(endpoint);
             client.transport.follow(endpoint);
             var publication = spawn(() -> {
                 lease.publish(new byte[0]);

@@ -20,10 +20,10 @@ final class ParallelTests {
 
     static List<Method> select(Predicate<String> selected) {
         return Stream
-                .of(HeapTests.class, RunUntilTests.class, HealthCheckTests.class, ElectorTests.class,
+                .of(HeapTests.class, OverloadTests.class, RunUntilTests.class, HealthCheckTests.class,
                         CloseTests.class, LossLogTests.class, HeartbeatTests.class, CredentialTests.class,
                         TestServerTests.class, ReadmeTests.class, TermPolicyTests.class, ReportTests.class,
-                        GuardTests.class)
+                        GuardTests.class, ElectorTests.class, RenewalPolicyTests.class)
                 .flatMap(type -> Stream.of(type.getDeclaredMethods()).sorted(Comparator.comparing(Method::getName)))
                 .filter(method -> Modifier.isPublic(method.getModifiers()) && selected.test(method.getName()))
                 .toList();

@@ -26,25 +26,10 @@ import java.util.function.Function;
 final class RecoveryTests {
     private RecoveryTests() {}
 
-    public static void hedgesAreThoseOfTheVectors() throws Exception {
-        for (Json each : cases("recovery.json", "hedges")) {
-            boolean isDense = each.text("dense").equals("true");
-            equal(Pace.hedgeDelays(nanos(each, "interval_ms"), nanos(each, "left_ms"), isDense),
-                    each.list("delays").stream().map(delay -> nanos(delay, "after_ms")).toList());
-        }
-    }
-
     public static void urgentDelaysAreThoseOfTheVectors() throws Exception {
         for (Json each : cases("recovery.json", "urgency")) {
-            equal(Pace.maxBackoff(nanos(each, "left_ms")), nanos(each, "backoff_ms"));
+            equal(Pace.lookupWait(nanos(each, "left_ms")), nanos(each, "backoff_ms"));
             equal(Pace.nextAddressDelay(nanos(each, "left_ms")), nanos(each, "next_address_ms"));
-        }
-    }
-
-    public static void slowRenewalsAreThoseOfTheVectors() throws Exception {
-        for (Json each : cases("recovery.json", "slow")) {
-            boolean isSlow = each.text("slow").equals("true");
-            equal(Pace.isRenewalSlow(nanos(each, "took_ms"), nanos(each, "interval_ms")), isSlow);
         }
     }
 
@@ -52,13 +37,6 @@ final class RecoveryTests {
         for (Json each : cases("recovery.json", "releases")) {
             equal(Pace.releaseHedges(nanos(each, "timeout_ms"), each.text("dense").equals("true")),
                     each.list("delays").stream().map(delay -> nanos(delay, "after_ms")).toList());
-        }
-    }
-
-    public static void fallbacksAreThoseOfTheVectors() throws Exception {
-        for (Json each : cases("recovery.json", "fallbacks")) {
-            equal(Pace.isFallbackDue(each.number("pending"), nanos(each, "silence_ms"), nanos(each, "left_ms"),
-                    each.text("slow").equals("true")), each.text("due").equals("true"));
         }
     }
 
@@ -80,7 +58,7 @@ final class RecoveryTests {
         for (int sent = 0; sent < 4; sent++) {
             latency.noteSilence(sent, sent + 3);
         }
-        equal(latency.silences(), 2);
+        equal(latency.silences, 2);
     }
 
     public static void anObserverReportsTheStatesOfTheVectors() throws Exception {

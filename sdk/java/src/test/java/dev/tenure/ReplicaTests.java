@@ -132,8 +132,8 @@ final class ReplicaTests {
         try (var silent = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"))) {
             List<Endpoint> replicas = client.transport.endpoints();
             Url url = Url.parse("127.0.0.1:" + silent.getLocalPort(), false).orElseThrow();
-            client.transport.add(new Endpoint(client.transport, url));
-            replicas.forEach(client.transport::avoid);
+            client.transport.order.add(new Endpoint(client.transport, url));
+            replicas.forEach(client.transport.order::avoid);
             Thread releaser = Thread.currentThread();
             var accepted = spawn(() -> {
                 var connection = silent.accept();
@@ -174,18 +174,6 @@ final class ReplicaTests {
         equal(connect(silent, URLS).lease("silent").duration(LONG).acquire().remaining().toSeconds() < 57, true);
         Client alone = Client.builder().urls(silent).timeout(Duration.ofSeconds(1)).build();
         equal(fails(TenureException.class, alone.lease("silent")::acquire).kind(), Kind.OUTCOME_UNKNOWN);
-    }
-
-    public static void anAttemptThatTimesOutClosesItsConnection() throws Exception {
-        try (var server = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"))) {
-            var builder = Client.builder().urls("http://127.0.0.1:" + server.getLocalPort()).timeout(SHORT);
-            var call = spawn(() -> builder.build().get("a"));
-            try (var connection = server.accept()) {
-                connection.setSoTimeout(20_000);
-                connection.getInputStream().readAllBytes();
-            }
-            call.cancel(true);
-        }
     }
 
     public static void shortHoldsAndWaitersOutliveAFrozenReplica() throws Exception {
@@ -245,6 +233,9 @@ final class ReplicaTests {
     static Client connect(String... urls) {
         Client client = Client.builder().urls(urls).timeout(Duration.ofSeconds(30)).build();
         Runner.CLEANUPS.push(client::close);
+        // Tests aim their faults at the first URL, whatever the client's random order.
+        client.transport.endpoints().stream().filter(endpoint -> endpoint.url.toString().equals(urls[0]))
+                .forEach(client.transport.order::moveTo);
         return client;
     }
 

@@ -103,7 +103,7 @@ final class VectorTests {
                 details.add(Map.of("retryDelay", Json.seconds(nanos(each, "retry_after_ms"))));
             }
             var error = new Json(Map.of("status", each.text("status"), "details", details));
-            var kind = TenureException.ofAnswer("", (int) each.number("http"), error).kind();
+            var kind = TenureException.ofAnswer("", (int) each.number("http"), error, false).kind();
             equal(kind.name().toLowerCase(Locale.ROOT), each.text("class"));
         }
     }
