@@ -7,7 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 out=target/tenure-bench
-parts=(compare guard timeouts standbys short-leases sharing kube)
+parts=(compare guard timeouts standbys overload short-leases sharing kube)
 
 bench() {
     echo "\$ tenure-bench $*"
@@ -28,6 +28,14 @@ measure_standbys() {
     bench reconnect --clients 10000
     bench reconnect --clients 10000 --no-standby
     bench reconnect --clients 20000
+}
+
+# The quota needs root.
+measure_overload() {
+    bench overload --clients 10000 --cpu 1.5 --stall-ms 4000
+    bench --target tenure,etcd overload --cpu 1.5 --stall-ms 4000
+    bench overload --cpu 2 --stall-ms 10000
+    bench --target tenure,etcd overload
 }
 
 measure_short_leases() {

@@ -122,7 +122,24 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 15_000, value_parser = clap::value_parser!(u64).range(1_000..=600_000))]
         lease_ms: u64,
     },
-    /// Be some of the clients of `holders` or `reconnect`.
+    /// Count the heartbeats that are lost while the replicas share a CPU quota, and the nodes that are alive two lease
+    /// durations later. Without --stall-ms, lower the quota until leases are lost, and then to 80 % of the last one that
+    /// lost none. This implies --secure, and needs root.
+    Overload {
+        /// Number of nodes, each with a certificate and a client.
+        #[arg(long, default_value_t = 2_000)]
+        clients: usize,
+        /// Duration of each lease in milliseconds.
+        #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1_000..=600_000))]
+        lease_ms: u64,
+        /// Stop all replicas for this many milliseconds.
+        #[arg(long, value_parser = clap::value_parser!(u64).range(0..=600_000))]
+        stall_ms: Option<u64>,
+        /// The quota around the stall, as a multiple of the CPU that the replicas use without one.
+        #[arg(long, default_value_t = 2.0, requires = "stall_ms")]
+        cpu: f64,
+    },
+    /// Be some of the clients of `holders`, `overload` or `reconnect`.
     #[command(hide = true)]
     Hold(Hold),
     /// Be one of the processes of `succession --kills`.

@@ -91,6 +91,7 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
             Command::Reconnect { .. }
                 | Command::Endurance { .. }
                 | Command::Holders { .. }
+                | Command::Overload { .. }
                 | Command::Succession { .. }
                 | Command::Terms { .. }
         );
@@ -229,6 +230,13 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             within("--clients", clients, 200_000)?;
             let (lease, learners) = (Duration::from_millis(lease_ms), learners.into());
             Ok(vec![Case::Reconnect(scenario::reconnect::Reconnect { clients, lease, standby: !no_standby, learners })])
+        }
+        Command::Overload { clients, lease_ms, stall_ms, cpu } => {
+            use scenario::overload::{Event, Overload};
+            within("--clients", clients, 100_000)?;
+            ensure!((0.1..=100.0).contains(&cpu), "--cpu must be 0.1 to 100, not {cpu}");
+            let event = stall_ms.map_or(Event::Shortage, |ms| Event::Stall { cpu, time: Duration::from_millis(ms) });
+            Ok(vec![Case::Overload(Overload { nodes: clients, lease: Duration::from_millis(lease_ms), event })])
         }
         Command::Endurance { minutes, clients, connections } => {
             ensure!((0.01..=1_440.0).contains(&minutes), "--minutes must be 0.01 to 1440, not {minutes}");

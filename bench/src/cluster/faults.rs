@@ -33,6 +33,11 @@ impl Cluster {
         self.signal(at, Signal::CONT)
     }
 
+    /// Stops the processes of all members for this time.
+    pub(crate) async fn freeze_all(&self, time: Duration) -> anyhow::Result<()> {
+        futures::future::try_join_all((0..self.members.len()).map(|at| self.freeze(at, time))).await.map(drop)
+    }
+
     /// Discards all bytes between a member and its peers for this time. Clients can still reach it.
     pub(crate) async fn partition(&self, at: usize, time: Duration) -> anyhow::Result<()> {
         let from = Block::FromProcess(self.pid(at)?);

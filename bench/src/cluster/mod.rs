@@ -10,6 +10,7 @@ mod filter;
 mod http;
 mod learners;
 mod partition;
+mod quota;
 mod system_calls;
 mod tenure;
 
@@ -31,6 +32,7 @@ use self::delay::Delay;
 pub(crate) use self::{
     certificates::{Certificates, SERVICE},
     counters::Usage,
+    quota::Quota,
     system_calls::SystemCalls,
 };
 use crate::{

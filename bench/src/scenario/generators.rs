@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
-use tenure_client::{Client, Lease, clock::Readings};
+use tenure_client::{Client, Heartbeat, HeartbeatStatus, Lease, clock::Readings};
 use tenure_text::{errln, outln};
 use tenure_users::NarrowMargin as _;
 use tokio::{
@@ -53,13 +53,17 @@ pub(super) struct Holders {
     pub(super) standby: bool,
     /// False if the TLS handshakes of SDK clients do not wait for each other, as if each had its own process.
     pub(super) paced: bool,
+    /// True if SDK clients send heartbeats, and so acquire a lost lease again.
+    pub(super) heartbeats: bool,
 }
 
-/// A question to a process. All but the first are for Tenure only.
+/// A question to a process. All but the first two are for Tenure only.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Query<'a> {
     /// The number of leases that were lost so far.
     Lost,
+    /// The number of clients that have no lease now.
+    Away,
     /// The number of clients that use this endpoint.
     ClientsOf(&'a str),
     /// The nanoseconds from this time to the next renewal of each lease, once all are renewed or lost.
@@ -72,6 +76,7 @@ impl<'a> Query<'a> {
     fn line(self) -> String {
         match self {
             Self::Lost => "\n".to_owned(),
+            Self::Away => "away\n".to_owned(),
             Self::ClientsOf(endpoint) => format!("clients-of {endpoint}\n"),
             Self::RenewalsAfter(time) => format!("renewals-after {} {}\n", time.boottime_ns, time.monotonic_raw_ns),
             Self::Tokens => "tokens\n".to_owned(),
@@ -81,6 +86,7 @@ impl<'a> Query<'a> {
     fn parse(line: &'a str) -> anyhow::Result<Self> {
         Ok(match Vec::from_iter(line.split_whitespace())[..] {
             [] => Self::Lost,
+            ["away"] => Self::Away,
             ["clients-of", endpoint] => Self::ClientsOf(endpoint),
             ["renewals-after", boottime, raw] => {
                 Self::RenewalsAfter(Readings { boottime_ns: boottime.parse()?, monotonic_raw_ns: raw.parse()? })
@@ -119,6 +125,7 @@ impl Holders {
             command.args(["--lease-ms", &self.lease.as_millis().to_string()]);
             command.args(self.all_members.then_some("--all-members"));
             command.args((!self.standby).then_some("--no-standby")).args((!self.paced).then_some("--no-pacing"));
+            command.args(self.heartbeats.then_some("--heartbeats"));
             match &cluster.certificates {
                 Some(certificates) => command.arg("--certificates").arg(certificates.folder()),
                 None => command.arg("--own-addresses"),
@@ -225,6 +232,9 @@ pub(crate) struct Hold {
     /// Start TLS handshakes without waiting for those of other clients.
     #[arg(long)]
     no_pacing: bool,
+    /// Send heartbeats instead of holding locks.
+    #[arg(long)]
+    heartbeats: bool,
 }
 
 impl Hold {
@@ -247,7 +257,7 @@ impl Hold {
             };
             let held = in_flight(MAX_IN_FLIGHT, numbers.map(acquire)).await?;
             return report(async |query| {
-                ensure!(matches!(query, Query::Lost), "{query:?} is not for etcd");
+                ensure!(matches!(query, Query::Lost | Query::Away), "{query:?} is not for etcd");
                 Ok(vec![held.iter().filter(|holder| !holder.is_held()).count() as u64])
             })
             .await;
@@ -264,6 +274,11 @@ impl Hold {
             };
             anyhow::Ok(builder.build()?)
         };
+        if self.heartbeats {
+            let start = |number| begin_heartbeat(client_of(number), number, duration);
+            let nodes = in_flight(MAX_IN_FLIGHT, numbers.map(start)).await?;
+            return report(async |query| count_nodes(query, &nodes)).await;
+        }
         let acquire = |number| {
             let client = client_of(number);
             async move {
@@ -276,6 +291,28 @@ impl Hold {
         let held = in_flight(MAX_IN_FLIGHT, numbers.map(acquire)).await?;
         report(async |query| answer(query, &held, duration).await).await
     }
+}
+
+/// Starts the heartbeat of a node, and returns it with its first token.
+async fn begin_heartbeat(
+    client: anyhow::Result<Client>,
+    number: usize,
+    duration: Duration,
+) -> anyhow::Result<(Heartbeat, u64)> {
+    let mut heartbeat = client?.heartbeat(user(number)).namespace(NAMESPACE).duration(duration).start()?;
+    match heartbeat.changed().await {
+        HeartbeatStatus::Beating { token } => Ok((heartbeat, token)),
+        other => bail!("a heartbeat has not begun: {other:?}"),
+    }
+}
+
+fn count_nodes(query: Query<'_>, nodes: &[(Heartbeat, u64)]) -> anyhow::Result<Vec<u64>> {
+    ensure!(matches!(query, Query::Lost | Query::Away), "{query:?} is not for heartbeats");
+    let counts = |(heartbeat, first): &&(Heartbeat, u64)| match heartbeat.status() {
+        HeartbeatStatus::Beating { token } => token != *first && matches!(query, Query::Lost),
+        _ => true,
+    };
+    Ok(vec![nodes.iter().filter(counts).count() as u64])
 }
 
 /// Answers queries until standard input ends, which counts as one more query for the lost leases.
@@ -294,7 +331,7 @@ async fn report(mut answer: impl AsyncFnMut(Query<'_>) -> anyhow::Result<Vec<u64
 async fn answer(query: Query<'_>, held: &[(Client, Lease)], duration: Duration) -> anyhow::Result<Vec<u64>> {
     let leases = held.iter().map(|(_, lease)| lease);
     Ok(match query {
-        Query::Lost => vec![leases.filter(|lease| !lease.is_held()).count() as u64],
+        Query::Lost | Query::Away => vec![leases.filter(|lease| !lease.is_held()).count() as u64],
         Query::ClientsOf(at) => vec![held.iter().filter(|(client, _)| client.endpoint() == at).count() as u64],
         Query::RenewalsAfter(killed) => renewals_after(killed, leases.collect(), duration).await?,
         Query::Tokens => leases.flat_map(|lease| [lease.token(), lease.is_held().into()]).collect(),

@@ -135,7 +135,7 @@ async fn measure(
     let replicas = cluster.pids();
     let memory = || replicas.iter().map(|pid| usage::rss(*pid)).sum::<anyhow::Result<u64>>();
     let empty = memory()?;
-    let started = Holders { count: holders, lease, all_members, standby: true, paced: true };
+    let started = Holders { count: holders, lease, all_members, standby: true, paced: true, heartbeats: false };
     let mut processes = started.start(cluster).await?;
     let clients = processes.pids();
     figure.values.extend(started.settle(cluster).await?.map(|share| ("standbys_per_holder", share)));

@@ -13,6 +13,7 @@ pub(crate) mod kube;
 mod mass;
 mod million;
 mod node_leases;
+pub(crate) mod overload;
 mod reads;
 pub(crate) mod reconnect;
 mod restart;
@@ -88,6 +89,8 @@ pub(crate) enum Case {
     Kills(Kills),
     /// The terms that leaders with short leases lose through faults of one replica.
     Terms(terms::Terms),
+    /// The heartbeats that are lost under a CPU quota.
+    Overload(overload::Overload),
     /// No load at all.
     Idle,
 }
@@ -115,6 +118,7 @@ impl Case {
     pub(crate) fn needs(&self, binaries: &Binaries) -> anyhow::Result<Binaries> {
         match self {
             Self::Reconnect(case) => case.prepare(binaries),
+            Self::Overload(case) => case.prepare(binaries),
             Self::Holders { count, .. } => holders::prepare(binaries, *count),
             Self::MostHolders { most, .. } => holders::prepare(binaries, holders::within_descriptors(*most)),
             Self::Succession(case) => case.prepare(binaries),
@@ -196,6 +200,7 @@ impl Case {
             Self::Kube(case) => case.what(),
             Self::Terms(case) => case.what(),
             Self::Reconnect(case) => case.what(),
+            Self::Overload(case) => case.what(),
             Self::Endurance { clients, connections, time } => {
                 format!("acquire + release for {time:?}, clients: {clients} on {}", on(*clients, *connections))
             }
@@ -268,6 +273,7 @@ impl Case {
             Self::Fanout(size) => fanout::run(what, cluster, size, plan).await,
             Self::Kube(case) => case.run(cluster, plan).await,
             Self::Reconnect(case) => case.run(what, cluster).await,
+            Self::Overload(case) => case.run(what, cluster).await,
             Self::Endurance { clients, connections, time } => {
                 endurance::run(what, cluster, steady::pairs(cluster, clients, connections).await?, time).await
             }

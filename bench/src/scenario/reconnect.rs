@@ -78,7 +78,7 @@ impl Reconnect {
         let Self { clients, lease, standby, learners } = self;
         cluster.add_learners(learners).await?;
         let empty: u64 = cluster.rss()?.iter().sum();
-        let holders = Holders { count: clients, lease, all_members: false, standby, paced: false };
+        let holders = Holders { count: clients, lease, all_members: false, standby, paced: false, heartbeats: false };
         let mut generators = holders.start(cluster).await?;
         let standbys = holders.settle(cluster).await?.unwrap_or_default();
 

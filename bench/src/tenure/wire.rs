@@ -111,6 +111,7 @@ mod tests {
             header: Some(header),
             results,
             renew_within: Some(prost_types::Duration { seconds: 5, nanos: 1 }),
+            overloaded: true,
         }
         .encode_to_vec()
     }

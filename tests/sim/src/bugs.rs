@@ -15,6 +15,7 @@ use crate::{
     },
     mode::Mode,
     observer::TOKEN,
+    overload::L2,
     plan::Work,
     procedures::{CHANGE, FINISHES, REMOVED},
     replica::DIVERGED,
@@ -49,6 +50,8 @@ pub(crate) enum FoundBy {
     Procedures(&'static str, u64),
     /// This property of the checker in the deaths mode, within this number of seeds.
     Deaths(&'static str, u64),
+    /// This rule of the overload mode, within this number of seeds.
+    Overload(&'static str, u64),
     /// A test of the lease table, which must fail. Some mistakes show rarely or never in a whole cluster.
     LeaseTest(&'static str),
 }
@@ -60,7 +63,7 @@ macro_rules! bugs {
     };
 }
 
-use FoundBy::{Deaths, LeaseTest, Liveness, Procedures, Rules, Seeds};
+use FoundBy::{Deaths, LeaseTest, Liveness, Overload, Procedures, Rules, Seeds};
 use Work::{Plain, Shards, Terms};
 
 bugs! {
@@ -154,6 +157,7 @@ bugs! {
     "bug_campaigns_after_pause" "-" "a follower takes its own pause for silence of the raft leader" Liveness(PAUSE_ELECTION, 40);
     "bug_pause_counts_as_unserved" "-" "a pause counts as time without serving" Liveness(PAUSE_UNSERVED, 40);
     "bug_pause_uses_up_timeout" "-" "a pause uses up the timeout of a renewal" Liveness(PAUSE_RENEWAL, 40);
+    "bug_retry_reconnects" "L2" "an attempt that times out closes its connection" Overload(L2, 20);
     "bug_leads_as_former_member" "G1" "a new replica campaigns in an old membership that has its node id" Procedures(ELECTION, 200);
     "bug_diverges_for_any_sender" "G5" "a replica marks itself as diverged on the word of such a replica" Procedures(DIVERGED, 200);
     "bug_bootstraps_without_init" "G1" "empty replicas bootstrap a cluster that nobody has requested" Procedures(ONE_CLUSTER, 200);
@@ -210,7 +214,7 @@ pub(crate) fn is_found(run: &RunState) -> bool {
     CHOSEN.get().is_some_and(|bug| match bug.found_by {
         Rules { rules, .. } => rules.iter().all(|rule| run.has_broken(rule)),
         Liveness(rule, _) | Procedures(rule, _) => run.has_broken(rule),
-        Seeds(..) | Deaths(..) | LeaseTest(_) => run.is_violated(),
+        Seeds(..) | Deaths(..) | Overload(..) | LeaseTest(_) => run.is_violated(),
     })
 }
 

@@ -85,9 +85,10 @@ fn search(bug: &'static Bug, first: Vec<u64>, within: Option<u64>) -> anyhow::Re
     let (work, rules, least, most) = match &bug.found_by {
         FoundBy::LeaseTest(test) => return lease_test(bug, test),
         FoundBy::Seeds(work, most) => (Some(*work), &[][..], 1, *most),
-        FoundBy::Liveness(rule, most) | FoundBy::Procedures(rule, most) | FoundBy::Deaths(rule, most) => {
-            (None, std::slice::from_ref(rule), 1, *most)
-        }
+        FoundBy::Liveness(rule, most)
+        | FoundBy::Procedures(rule, most)
+        | FoundBy::Deaths(rule, most)
+        | FoundBy::Overload(rule, most) => (None, std::slice::from_ref(rule), 1, *most),
         FoundBy::Rules { rules, least, of } => (None, *rules, *least, *of),
     };
     let most = within.unwrap_or(most);
@@ -117,6 +118,7 @@ fn seed_with(bug: Option<&Bug>, seed: u64) -> anyhow::Result<Output> {
             FoundBy::Liveness(..) => Mode::Liveness,
             FoundBy::Procedures(..) => Mode::Procedures,
             FoundBy::Deaths(..) => Mode::Deaths,
+            FoundBy::Overload(..) => Mode::Overload,
             FoundBy::Seeds(..) | FoundBy::Rules { .. } | FoundBy::LeaseTest(_) => Mode::Safety,
         };
         command.args(["--bug", bug.name, "--mode", mode.name()]);

@@ -5,6 +5,7 @@
 mod bugs;
 mod campaign;
 mod clock;
+mod costs;
 mod deaths;
 mod direct_calls;
 mod disk;
@@ -24,6 +25,7 @@ mod mode;
 mod net;
 mod observer;
 mod operator;
+mod overload;
 mod panics;
 mod plan;
 mod procedures;

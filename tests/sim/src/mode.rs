@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::{deaths, liveness, plan::Plan, procedures, run, run_state::COVERED, world::Report};
+use crate::{deaths, liveness, overload, plan::Plan, procedures, run, run_state::COVERED, world::Report};
 
 /// The way in which a seed becomes a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -17,6 +17,8 @@ pub(crate) enum Mode {
     Procedures,
     /// As safety, but guarded processes die, and a guard abandons their requests.
     Deaths,
+    /// Requests and handshakes cost time, and an overload must end with its cause.
+    Overload,
 }
 
 impl Mode {
@@ -28,6 +30,7 @@ impl Mode {
             Self::Patterns => "patterns",
             Self::Procedures => "procedures",
             Self::Deaths => "deaths",
+            Self::Overload => "overload",
         }
     }
 
@@ -38,6 +41,7 @@ impl Mode {
             Self::Liveness | Self::Patterns => &[],
             Self::Procedures => &procedures::SITUATIONS,
             Self::Deaths => &deaths::SITUATIONS,
+            Self::Overload => &overload::SITUATIONS,
         }
     }
 
@@ -54,6 +58,7 @@ impl Mode {
             Self::Patterns => liveness::run(liveness::Scenario::pattern(seed), trace),
             Self::Procedures => procedures::run(seed, trace),
             Self::Deaths => deaths::run(seed, trace),
+            Self::Overload => overload::run(seed, trace),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use futures::future::BoxFuture;
@@ -17,6 +18,7 @@ use turmoil::net::TcpStream;
 
 use crate::{
     clock::now,
+    costs::{self, Charged, Costs},
     deaths,
     kernel::{self, Accepted, Kernel},
     late_answers::{HeldBack, Lateness},
@@ -29,6 +31,8 @@ use crate::{
 pub(crate) const CLIENT_PORT: u16 = 7400;
 pub(crate) const PEER_PORT: u16 = 7401;
 pub(crate) const HTTP_PORT: u16 = 7402;
+/// The time that the SDK gives a handshake if it opens the connection itself.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A stream whose writes are traced.
 struct Traced<S> {
@@ -83,7 +87,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Traced<S> {
 
 /// Accepts connections on a port. If it `authenticates`, the other side is the user with the name of its machine,
 /// except in the deaths mode.
-async fn incoming(node: &str, port: u16, authenticates: bool, run: &RunState) -> io::Result<Incoming> {
+async fn incoming(node: &str, port: u16, authenticates: bool, costs: Costs, run: &RunState) -> io::Result<Incoming> {
     let mut backlog = kernel::listen(port).await?;
     let node = node.to_owned();
     let trace = Arc::clone(&run.trace);
@@ -95,6 +99,7 @@ async fn incoming(node: &str, port: u16, authenticates: bool, run: &RunState) ->
         let link =
             if matches!(port, CLIENT_PORT | HTTP_PORT) { Link::default() } else { links.between(ANY_PEER, &node) };
         let io = Traced::new(socket, label, Arc::clone(&trace), Lateness::default(), link);
+        let io = Charged::new(io, costs.clone());
         Poll::Ready(Some(Ok(match machine.filter(|_| authenticates) {
             Some(machine) => Conn::authenticated(io, peer.to_string(), principal.unwrap_or(&machine)),
             None => Conn::new(io, peer.to_string()),
@@ -103,11 +108,12 @@ async fn incoming(node: &str, port: u16, authenticates: bool, run: &RunState) ->
 }
 
 /// Opens the ports of a simulated replica. Must run on its host.
-pub(crate) async fn listeners(node: &str, peer_port: u16, run: &RunState) -> io::Result<Listeners> {
+pub(crate) async fn listeners(node: &str, peer_port: u16, costs: &Costs, run: &RunState) -> io::Result<Listeners> {
+    let free = Costs::new(Duration::ZERO);
     Ok(Listeners {
-        client: incoming(node, CLIENT_PORT, run.plan.authenticated, run).await?,
-        peer: incoming(node, peer_port, false, run).await?,
-        http: incoming(node, HTTP_PORT, false, run).await?,
+        client: incoming(node, CLIENT_PORT, run.plan.authenticated, costs.clone(), run).await?,
+        peer: incoming(node, peer_port, false, free.clone(), run).await?,
+        http: incoming(node, HTTP_PORT, false, free, run).await?,
         kube: None,
     })
 }
@@ -135,11 +141,20 @@ pub(crate) struct Dialer {
     pub(crate) trace: Arc<Trace>,
     lateness: Lateness,
     links: Links,
+    /// Set if a client waits for a [handshake](crate::costs).
+    has_handshakes: bool,
 }
 
 impl Dialer {
     pub(crate) fn new(node: &str, run: &RunState, lateness: Lateness) -> Self {
-        Self { node: node.to_owned(), trace: Arc::clone(&run.trace), lateness, links: run.links.clone() }
+        let has_handshakes = !run.plan.request_cost.is_zero();
+        Self {
+            node: node.to_owned(),
+            trace: Arc::clone(&run.trace),
+            lateness,
+            links: run.links.clone(),
+            has_handshakes,
+        }
     }
 
     async fn open<S>(self, to: &str, connect: impl Future<Output = io::Result<S>>) -> io::Result<Traced<S>> {
@@ -157,9 +172,18 @@ impl Dialer {
     /// Returns a channel for the SDK.
     pub(crate) fn channel(&self, endpoint: &Endpoint) -> Channel {
         let dialer = self.clone();
+        let endpoint =
+            if self.has_handshakes { &endpoint.clone().connect_timeout(HANDSHAKE_TIMEOUT) } else { endpoint };
         endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: http::Uri| {
             let (dialer, to) = (dialer.clone(), uri.authority().map(ToString::to_string).unwrap_or_default());
-            async move { dialer.open(&to, TcpStream::connect(to.clone())).await.map(TokioIo::new) }
+            async move {
+                let has_handshakes = dialer.has_handshakes;
+                let mut stream = dialer.open(&to, TcpStream::connect(to.clone())).await?;
+                if has_handshakes {
+                    costs::handshake(&mut stream).await?;
+                }
+                io::Result::Ok(TokioIo::new(stream))
+            }
         }))
     }
 }

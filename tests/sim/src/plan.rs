@@ -86,6 +86,8 @@ pub(crate) struct Plan {
     pub(crate) work: Work,
     /// The largest number of log entries in one request, if it is below the default.
     pub(crate) entries_per_append: Option<u64>,
+    /// The CPU time that a replica needs for the request of a client.
+    pub(crate) request_cost: Duration,
 }
 
 impl Plan {
@@ -113,6 +115,7 @@ impl Plan {
             authenticated: rng.random_bool(0.5),
             work: Work::of(seed),
             entries_per_append: None,
+            request_cost: Duration::ZERO,
         }
     }
 

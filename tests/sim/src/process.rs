@@ -10,16 +10,18 @@ use std::{
 
 use futures::future::LocalBoxFuture;
 use tokio::{
-    runtime::{Builder, Runtime},
+    runtime::{Builder, Handle, Runtime},
     sync::Notify,
     task::{JoinHandle, LocalSet},
     time::{advance, sleep},
 };
 
-use crate::clock;
+use crate::{clock, costs::Costs};
 
 /// The simulated time of one step.
 pub(crate) const TICK: Duration = Duration::from_millis(1);
+/// The greatest number of time slices in a tick for a thread whose work has costs.
+const CLIENT_SLICES: usize = 2;
 
 /// The CPU time that a machine gives its process. Its clocks and its kernel always run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,6 +31,8 @@ pub(crate) enum Cpu {
     Unlimited,
     /// The process gets this number of task polls per tick, and spends them in whole time slices.
     Starved(u32),
+    /// The thread that serves clients gets this percentage of the time to pay its [`Costs`].
+    Throttled(u32),
     /// No task is polled.
     Paused,
 }
@@ -42,16 +46,21 @@ pub(crate) struct Scheduler {
     starting: Cell<Option<LocalBoxFuture<'static, ()>>>,
     running: RefCell<Option<Process>>,
     exited: Notify,
+    costs: Costs,
+    /// The runtime for the clients of a process that has just started, if their requests have costs.
+    pub(crate) clients: Cell<Option<Handle>>,
 }
 
 impl Scheduler {
-    pub(crate) fn new(slice: u32) -> Self {
+    pub(crate) fn new(slice: u32, costs: Costs) -> Self {
         Self {
             cpu: Cell::default(),
             slice,
             starting: Cell::default(),
             running: RefCell::default(),
             exited: Notify::new(),
+            costs,
+            clients: Cell::default(),
         }
     }
 
@@ -68,11 +77,18 @@ impl Scheduler {
     pub(crate) fn step(&self, now: Duration) {
         let mut running = self.running.borrow_mut();
         if let Some(main) = self.starting.take() {
-            *running = Some(Process::new(main, self.slice, now));
+            let mut process = Process::new(main, self.slice, now);
+            if self.costs.apply() {
+                let clients = Process::new(Box::pin(std::future::pending()), 4, now);
+                self.clients.set(Some(clients.runtime.handle().clone()));
+                process.clients = Some(Box::new(clients));
+            }
+            *running = Some(process);
         }
         let Some(process) = running.as_mut() else { return };
         clock::at(now, || match self.cpu.get() {
-            Cpu::Unlimited => process.run_until_idle(now),
+            Cpu::Unlimited => process.run_with_clients(now, &self.costs, TICK),
+            Cpu::Throttled(percent) => process.run_with_clients(now, &self.costs, TICK * percent / 100),
             Cpu::Starved(polls) => {
                 process.saved_polls += polls;
                 while process.saved_polls >= self.slice {
@@ -105,6 +121,8 @@ struct Process {
     /// The true time that the clock of the runtime has reached. It falls behind while the process does not run.
     clock: Duration,
     saved_polls: u32,
+    /// The thread that serves clients, if that is a separate one.
+    clients: Option<Box<Self>>,
 }
 
 impl Process {
@@ -112,7 +130,14 @@ impl Process {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).event_interval(slice).build();
         let local = LocalSet::new();
         let main = local.spawn_local(main);
-        Self { runtime: runtime.expect("a runtime without I/O"), local, main, clock: now, saved_polls: 0 }
+        Self {
+            runtime: runtime.expect("a runtime without I/O"),
+            local,
+            main,
+            clock: now,
+            saved_polls: 0,
+            clients: None,
+        }
     }
 
     /// Brings the clock up to date, polls the main function if it is ready, and runs one time slice.
@@ -121,6 +146,14 @@ impl Process {
         // up to `event_interval` tasks and fires all due timers.
         self.local.block_on(&self.runtime, advance(now.saturating_sub(self.clock)));
         self.clock = now;
+    }
+
+    fn run_with_clients(&mut self, now: Duration, costs: &Costs, time: Duration) {
+        if let Some(clients) = &mut self.clients {
+            costs.pay(time);
+            (0..CLIENT_SLICES).take_while(|_| costs.are_paid()).for_each(|_| clients.run_slice(now));
+        }
+        self.run_until_idle(now);
     }
 
     fn run_until_idle(&mut self, now: Duration) {
@@ -152,7 +185,7 @@ mod tests {
             assert_eq!(clock::nanoseconds(start.elapsed()), clock::now());
             times.lock().push(start.elapsed().as_millis());
         });
-        let scheduler = Scheduler::new(slice);
+        let scheduler = Scheduler::new(slice, Costs::new(Duration::ZERO));
         scheduler.starting.set(Some(Box::pin(async {
             futures::future::join_all(tasks.map(tokio::spawn)).await;
         })));

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 
 use crate::{
     clock::MachineClock,
+    costs::Costs,
     disk::SimDisk,
     kernel::Kernel,
     late_answers::Lateness,
@@ -63,6 +64,7 @@ pub(crate) struct Machine {
     pub(crate) name: String,
     pub(crate) disk: SimDisk,
     pub(crate) clock: MachineClock,
+    pub(crate) costs: Costs,
     /// The settings with which the next process starts.
     pub(crate) setup: Rc<RefCell<Setup>>,
     scheduler: Rc<Scheduler>,
@@ -93,6 +95,7 @@ impl Machine {
         let disk = SimDisk::new(id, rng.random(), run.plan.slowest_sync, Arc::clone(&committed.durability));
         let founders = (1..=run.plan.replicas).map(|id| (id, net::address(&format!("n{id}"), PEER_PORT)));
         let setup = if initial { Setup { members: founders.collect(), bootstrap: true } } else { Setup::default() };
+        let costs = Costs::new(run.plan.request_cost);
         Self {
             id,
             name,
@@ -100,7 +103,8 @@ impl Machine {
             clock,
             setup: Rc::new(RefCell::new(setup)),
             // 61 is the default of tokio, and so of `tenured`.
-            scheduler: Rc::new(Scheduler::new([1, 4, 61, 61][rng.random_range(0..4)])),
+            scheduler: Rc::new(Scheduler::new([1, 4, 61, 61][rng.random_range(0..4)], costs.clone())),
+            costs,
             boots: Rc::default(),
             peer_port: Rc::new(Cell::new(PEER_PORT)),
             is_kept_down: Rc::default(),
@@ -182,7 +186,7 @@ impl Machine {
         let boot = self.boots.get() + 1;
         self.boots.set(boot);
         self.stop.send_replace(false);
-        let listeners = net::listeners(&self.name, self.peer_port.get(), &self.run).await?;
+        let listeners = net::listeners(&self.name, self.peer_port.get(), &self.costs, &self.run).await?;
         let observer = ReplicaObserver {
             id: self.id,
             node: self.name.clone(),
@@ -214,6 +218,7 @@ impl Machine {
 
     /// The main function of the process.
     async fn serve(self, environment: Environment) {
+        let environment = Environment { clients: self.scheduler.clients.take(), ..environment };
         self.run.record(HistoryEvent::Boot { node: self.name.clone() });
         let mut stop = self.stop.subscribe();
         let stopped = async move {

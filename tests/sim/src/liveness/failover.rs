@@ -18,7 +18,7 @@ use crate::{links::LinkState, world::Stop};
 const RESETS: usize = 5;
 /// The time after a reset in which an election counts as its result.
 const AFTERMATH: Duration = Duration::from_secs(1);
-/// This is below the silence after which a follower checks the port, so only the closed connections can be the cause.
+/// This is below the silence after which a follower campaigns, so only the closed connections can be the cause.
 const FAILOVER_TIME: Duration = Duration::from_millis(200);
 
 impl Run {
