@@ -128,7 +128,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: Requests wait for the CPU. Leases are lost when the wait nears a third of their duration. Add CPU or learners.
+          summary: Requests wait for the CPU. Leases are lost when the wait nears a fifth of their duration. Add CPU or learners.
       - alert: TenureProposalsFailing
         expr: increase(tenure_proposals_failed_total[15m]) > 10
         for: 5m
