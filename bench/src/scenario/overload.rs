@@ -26,7 +26,7 @@ const MAX_STEPS: usize = 25;
 /// The share of the lowest quota without a loss at which the overload is measured.
 const OVERLOAD_SHARE: f64 = 0.8;
 
-/// What happens to the members.
+/// The fault that the members suffer.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Event {
     /// They have this multiple of their steady CPU, and all stop for a time.

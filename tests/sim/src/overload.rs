@@ -27,7 +27,7 @@ const SURVIVED: &str = "overload that cost no lease";
 /// The situations that a campaign must reach.
 pub(crate) const SITUATIONS: [&str; 2] = [LOST, SURVIVED];
 
-/// What the nodes have seen.
+/// The number of nodes that have a lease, and the number of leases that were lost.
 #[derive(Default)]
 struct Census {
     beating: Cell<u32>,
