@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::{FutureExt as _, TryFutureExt as _};
 use serde_json::json;
 use tenure_lease::{EndReason, Refusal};
 use tenure_proto::{
@@ -124,8 +125,12 @@ impl Service {
 
     async fn adapt_to_unfinished_upgrade(&self, command: &mut Command, timeout: Duration) -> Result<(), NoOutcome> {
         if unfinished_upgrade::takes_away(command) || !command.request_id.is_empty() {
-            // A replica that is only behind must not drop the id.
-            self.parts.reads.barrier(timeout).await.map_err(|_| NoOutcome::Submit(SubmitError::NoLeader(timeout)))?;
+            // A replica that is only behind must not drop the id. A new cluster serves reads before it has a version.
+            let current =
+                self.parts.reads.barrier(timeout).and_then(|_| self.parts.applied_state.until_served().map(Ok));
+            if !matches!(tokio::time::timeout(timeout, current).await, Ok(Ok(()))) {
+                return Err(NoOutcome::Submit(SubmitError::NoLeader(timeout)));
+            }
         }
         let table = self.parts.applied_state.table.read();
         if table.version() >= WITH_WAITING {

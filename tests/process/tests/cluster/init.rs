@@ -1,10 +1,11 @@
 //! Bootstrapping is a one-time act with `tenure cluster init`.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use anyhow::{Context as _, ensure};
+use tenure_proto::v1::PutRequest;
 use tenure_tests::{Cluster, Settings, Tool, api, binaries, tool::Output, wait::eventually};
-use tokio::process::Command;
+use tokio::{process::Command, task::JoinSet, time::sleep};
 
 /// Runs `tenure` against one replica.
 async fn tenure(cluster: &Cluster, id: u64, line: &str) -> anyhow::Result<Output> {
@@ -139,5 +140,36 @@ async fn health_notes_the_members_that_would_bootstrap_again() -> anyhow::Result
     cluster.start_all().await?;
     let after = health(&cluster).await?.out;
     ensure!(!after.contains("bootstrap"), "{after}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn write_that_arrives_during_the_bootstrap_keeps_its_request_id() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare("write-during-init", Settings::calm())?;
+    configure(&cluster, &[])?;
+    start_empty(&mut cluster).await?;
+    let (mut puts, mut applied) = (JoinSet::new(), Vec::new());
+    let put_all_the_time = async {
+        for (number, replica) in (0..10_000).zip(cluster.replicas.iter().cycle()) {
+            while let Some(ended) = puts.try_join_next() {
+                applied.extend(ended.ok().flatten());
+            }
+            if !applied.is_empty() {
+                break;
+            }
+            let (mut client, name) = (replica.api.lease.clone(), format!("lease-{number}"));
+            let put = PutRequest { request_id: name.clone(), name, must_not_exist: true, ..PutRequest::default() };
+            puts.spawn(async move { client.put(put.clone()).await.ok().map(|_| put) });
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let (init, ()) = tokio::join!(tenure(&cluster, 1, "cluster init"), put_all_the_time);
+    init?;
+
+    applied.extend(puts.join_all().await.into_iter().flatten());
+    ensure!(!applied.is_empty(), "no put has succeeded");
+    for copy in applied {
+        cluster.api().lease.put(copy).await.context("a copy was applied again")?;
+    }
     cluster.passed()
 }
