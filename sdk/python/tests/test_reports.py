@@ -120,6 +120,8 @@ def test_a_job_that_the_scheduler_drops_is_overdue_until_it_is_paused_or_deleted
     api("shop.a/job", action="PAUSE")
     assert client.get("shop.a").job_state == "PAUSED"
     client.delete("shop.a")
+    # The run of the next minute must not meet this one.
+    until(lambda: now().second < 50)
     job.modify(next_run_time=now())
     assert it.events.get(timeout=TIMEOUT).exception is None
     assert settled(client, "shop.a").job_state == "IDLE"
