@@ -555,8 +555,8 @@ pub struct RenewResponse {
     /// Send the next renewal within this time: a third of the shortest duration renewed here.
     #[prost(message, optional, tag = "3")]
     pub renew_within: ::core::option::Option<::prost_types::Duration>,
-    /// True if requests wait for the CPU at this replica and at others. Do not send the next renewal twice because its
-    /// response is slow: that would make all responses slower.
+    /// True if requests wait for the CPU at this replica and at others. To relieve them, the next renewal may wait
+    /// until half of the duration has passed. Do not send it twice just because its response is slow.
     #[prost(bool, tag = "4")]
     pub overloaded: bool,
 }

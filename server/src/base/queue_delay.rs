@@ -22,10 +22,15 @@ use super::clock::timer_now;
 
 /// The delay from which a replica is overloaded. A CPU quota stops a process for up to 100 ms even if it keeps up.
 pub(crate) const HIGH: Duration = Duration::from_millis(250);
+/// The delay from which holders are told, if it is also a thirtieth of their duration. A response takes about three such
+/// delays, and they must hear of it before they hedge.
+const REPORTED: Duration = Duration::from_millis(150);
 /// The delay below which the probe sleeps for [`HIGH`] before it goes again.
 const LOW: Duration = Duration::from_millis(50);
 /// The time for which the longest delay is remembered. Holders that were delayed together come back together.
 const PEAK_TIME: Duration = Duration::from_secs(5);
+/// The time for which holders are told of a delay. They renew less often then, which ends the delay but not its cause.
+const REPORT_TIME: Duration = Duration::from_secs(10);
 
 /// The delay of one runtime. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -34,7 +39,9 @@ pub(crate) struct QueueDelay(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     probes: Mutex<Probes>,
-    /// The delay that this replica has in common with others, in milliseconds.
+    /// The delays that this replica has had in common with others within [`REPORT_TIME`].
+    common: Mutex<Vec<(Instant, Duration)>>,
+    /// The longest of those, in milliseconds.
     common_ms: AtomicU64,
 }
 
@@ -89,13 +96,21 @@ impl QueueDelay {
 
     /// Notes the recent delays of the other replicas that respond.
     pub(crate) fn compare_with(&self, others: Vec<Duration>) {
-        let common = common_delay(self.recent(), others);
-        self.0.common_ms.store(u64::try_from(common.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        let (now, mut common) = (timer_now(), self.0.common.lock());
+        common.retain(|(at, _)| now - *at < REPORT_TIME);
+        common.push((now, common_delay(self.recent(), others)));
+        let longest = common.iter().map(|(_, delay)| *delay).max().unwrap_or_default();
+        self.0.common_ms.store(u64::try_from(longest.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// Tells whether the holder of a lease of this duration must not hedge its renewals.
-    pub(crate) fn forbids_hedges(&self, duration: Duration) -> bool {
-        Duration::from_millis(self.0.common_ms.load(Ordering::Relaxed)) >= HIGH.max(duration / 20)
+    /// Tells whether the holder of a lease of this duration should send fewer renewals.
+    pub(crate) fn is_overloaded_for(&self, duration: Duration) -> bool {
+        self.common() >= REPORTED.max(duration / 30)
+    }
+
+    /// Returns the delay by which holders are told of an overload.
+    pub(crate) fn common(&self) -> Duration {
+        Duration::from_millis(self.0.common_ms.load(Ordering::Relaxed))
     }
 
     /// Returns a delay that stays as it is.
@@ -144,14 +159,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn hedges_stop_only_if_they_cannot_help_and_the_delay_matters_to_the_lease() {
-        let forbids = |own_ms, others_ms: &[u64], duration_s| {
+    async fn overload_is_reported_only_if_hedges_cannot_help_and_the_delay_matters_to_the_lease() {
+        let reports = |own_ms, others_ms: &[u64], duration_s| {
             let delay = QueueDelay::fixed(Duration::from_millis(own_ms));
             delay.compare_with(others_ms.iter().copied().map(Duration::from_millis).collect());
-            delay.forbids_hedges(duration_s * SECOND)
+            delay.is_overloaded_for(duration_s * SECOND)
         };
-        assert!(forbids(750, &[], 15) && forbids(750, &[0, 750], 15) && forbids(250, &[250, 250], 1));
-        assert!(!forbids(9_000, &[0, 0], 15) && !forbids(0, &[9_000, 9_000], 15));
-        assert!(!forbids(749, &[], 15) && !forbids(249, &[], 1) && !forbids(9_000, &[0, 0, 0, 9_000], 15));
+        assert!(reports(500, &[], 15) && reports(500, &[0, 500], 15) && reports(150, &[150, 150], 1));
+        assert!(!reports(9_000, &[0, 0], 15) && !reports(0, &[9_000, 9_000], 15));
+        assert!(!reports(499, &[], 15) && !reports(149, &[], 1) && !reports(9_000, &[0, 0, 0, 9_000], 15));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn overload_is_reported_for_a_while_after_the_delay_has_ended() {
+        let delay = QueueDelay::fixed(SECOND);
+        delay.compare_with(vec![SECOND]);
+        for is_reported in [true, false] {
+            advance(6 * SECOND).await;
+            delay.compare_with(vec![Duration::ZERO]);
+            assert_eq!(delay.is_overloaded_for(15 * SECOND), is_reported);
+        }
     }
 }

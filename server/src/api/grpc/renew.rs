@@ -110,7 +110,7 @@ fn answer(
             lost::record_holds_of_others(&service.parts, &permissions, &outcome.lost);
         }
         let longest = outcome.durations_ms.iter().max().map_or_default(|ms| Duration::from_millis((*ms).into()));
-        let overloaded = service.parts.members.queue_delay.forbids_hedges(longest);
+        let overloaded = service.parts.members.queue_delay.is_overloaded_for(longest);
         let (mut results, renew_within) = results(outcome, lost);
         if !data.is_empty() {
             let publisher = holder_data::Publisher {

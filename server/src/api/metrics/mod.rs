@@ -215,8 +215,11 @@ impl Sources {
         by_port("connections_standby", "Number of open standby connections on a port", Port::standbys);
         by_port("connections_limit", "Maximum number of connections on a port", |port| port.rules.connections);
         by_port("unfinished_request_bytes", "Bytes of partially received requests", Port::unfinished);
-        let help = "Longest time for which requests have waited for the thread that serves clients, in the last 5 s";
-        page.0.register("queue_delay_seconds", help, ConstGauge::new(self.members.queue_delay.recent().as_secs_f64()));
+        let help =
+            "Longest time for which requests have waited for the thread that serves clients, in the last 5 to 15 s";
+        // Holders that are told of an overload end the delay for a while, which must not reset the alert.
+        let delay = self.members.queue_delay.recent().max(self.members.queue_delay.common());
+        page.0.register("queue_delay_seconds", help, ConstGauge::new(delay.as_secs_f64()));
     }
 
     fn files(&self, page: &mut Page<'_>) {

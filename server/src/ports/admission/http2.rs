@@ -23,11 +23,11 @@ use http_body::Body as _;
 use hyper::rt::Executor as _;
 use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep, sleep};
-use tonic::body::Body;
+use tonic::{body::Body, transport::server::Connected as _};
 use tower::{Service, ServiceExt as _};
 
 use super::{
-    Admitted,
+    Admitted, Caller,
     request_body::{self, RequestBody},
     scheduler::{GracefulShutdown, NewCalls},
 };
@@ -47,6 +47,7 @@ pub(super) struct Connection<S> {
     state: State,
     service: S,
     calls: NewCalls,
+    caller: Caller,
     keepalive: (Duration, Duration),
     wants_shutdown: bool,
 }
@@ -58,9 +59,10 @@ enum State {
 
 impl<S> Connection<S> {
     pub(super) fn new(socket: Admitted, settings: &Http2Settings, service: S, calls: NewCalls) -> Self {
+        let caller = socket.connect_info();
         let state = State::Handshake(Box::pin(settings.limits.handshake(socket)));
         let keepalive = (settings.keepalive_interval, settings.keepalive_timeout);
-        Self { state, service, calls, keepalive, wants_shutdown: false }
+        Self { state, service, calls, caller, keepalive, wants_shutdown: false }
     }
 }
 
@@ -108,7 +110,7 @@ where
                 Poll::Ready(None) => return Poll::Ready(Ok(())),
                 // This comes after the read, so that a replica that was paused finds the pong that came meanwhile.
                 Poll::Pending => {
-                    ready!(keepalive.poll_timeout(cx));
+                    ready!(keepalive.poll_timeout(cx, &this.caller));
                     connection.abrupt_shutdown(Reason::NO_ERROR);
                 }
             }
@@ -152,14 +154,18 @@ impl KeepAlive {
         Self { pings, interval, timeout, last_heard, timer, awaits_pong: false, is_probing: false }
     }
 
-    /// Is ready once, when the client has been silent for the interval and the timeout.
-    fn poll_timeout(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    /// Is ready once, when the client has been silent for the interval and the timeout. A standby is never pinged: that
+    /// would cost a good part of what its holder's renewals cost, and the idle timeout ends it anyway.
+    fn poll_timeout(&mut self, cx: &mut Context<'_>, caller: &Caller) -> Poll<()> {
         while let Some(timer) = &mut self.timer {
             if self.awaits_pong && self.pings.poll_pong(cx).is_ready() {
                 self.awaits_pong = false;
                 self.last_heard.note();
             }
             ready!(timer.poll_unpin(cx));
+            if caller.is_standby() {
+                self.last_heard.note();
+            }
             let now = now();
             let quiet_at = *self.last_heard.0.lock() + self.interval;
             if now < quiet_at {

@@ -68,6 +68,10 @@ impl Caller {
         (path == paths.renew && self.has_room(ANNOUNCE_BELOW_EIGHTHS)).then_some(address)
     }
 
+    pub(super) fn is_standby(&self) -> bool {
+        self.connection.purpose.is_standby()
+    }
+
     fn has_room(&self, eighths: usize) -> bool {
         let table = self.port.table.lock();
         is_below(eighths, &self.port.rules, table.len(), table.count_of(&self.connection.source))
@@ -87,7 +91,7 @@ impl Caller {
     }
 
     fn become_ordinary(&self) {
-        if self.connection.purpose.is_standby() {
+        if self.is_standby() {
             self.connection.purpose.is_standby.store(false, Ordering::Relaxed);
             // Its call has not begun yet, so it would look idle.
             self.port.spare(&self.connection, NEWCOMER_GRACE);

@@ -268,6 +268,32 @@ async fn at_most_200_connections_are_dismissed_in_a_second() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn standby_is_not_pinged_but_ends_when_it_is_idle() {
+    let port = Port::new(Rules { standby: Some(StandbyPaths { renew: "/renew", mark: "/mark" }), ..rules(8, 8) });
+    let (near, far) = tokio::io::duplex(4_096);
+    let far = Conn::new(far, "a:1");
+    far.tls_address.set(([10, 0, 0, 1], 7400).into()).expect("it is new");
+    let incoming = futures::stream::iter([Ok(far)]).chain(futures::stream::pending());
+    let service = tower::service_fn(async |_| Ok(http::Response::default()));
+    let http2 =
+        Http2Settings { limits: h2::server::Builder::new(), keepalive_interval: TIMEOUT, keepalive_timeout: TIMEOUT };
+    let shutting_down = tokio_util::sync::CancellationToken::new();
+    tokio::spawn(serve(port.guard(Box::pin(incoming)), http2, service, None, shutting_down));
+    let (mut requests, mut connection) = h2::client::handshake(near).await.expect("a connection");
+    let mark = http::Request::get("http://a/mark").header("tenure-standby", "keep").body(()).expect("valid");
+    tokio::select! {
+        response = requests.send_request(mark, true).expect("it is open").0 => drop(response.expect("a response")),
+        ended = &mut connection => panic!("{ended:?}"),
+    }
+
+    // Nothing drives the connection any more, so a ping would get no response.
+    tokio::time::sleep(IDLE / 2).await;
+    assert_eq!(port.standbys(), 1);
+    tokio::time::sleep(2 * IDLE).await;
+    assert_eq!(port.open(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_client_that_answers_no_ping_is_disconnected() {
     let port = Port::new(Rules { idle: None, ..rules(2, 2) });
     let [(live, live_end), (mut silent, silent_end)] = [(); 2].map(|()| tokio::io::duplex(4_096));
