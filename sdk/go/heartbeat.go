@@ -256,6 +256,8 @@ func (h *Heartbeat) acquire(ctx context.Context, request wish, pausesFirst bool)
 	}
 	var releases sync.WaitGroup
 	if pausesFirst {
+		// All nodes may be returning now, so the attempts get the time of a slow cluster.
+		h.client.transport.latency.silences.Store(silencesUntilSlow)
 		sleep(ctx, rejoinDelay(request.Duration, 0, rand.Float64()))
 	}
 	for failures := 1; ctx.Err() == nil; failures++ {

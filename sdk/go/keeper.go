@@ -135,6 +135,10 @@ func (k *keeper) renew(holds []*hold, items []object, s schedule) {
 			h.granted = time.Duration(result.Renewed.Duration)
 		}
 		h.due = answered.sent + h.interval(h.granted)
+		if at := now(); answered.answer.Overloaded {
+			h.due = postponed(h.due, answered.sent, at+h.remaining(at))
+			h.note(func(f *reportFacts) { f.due = h.due })
+		}
 		k.wakeBy(min(h.due, now()+maxSleep))
 	}
 }

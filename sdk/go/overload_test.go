@@ -22,9 +22,9 @@ import (
 // busyCluster has mock replicas with TLS, which grant and renew everything.
 type busyCluster struct {
 	client *Client
-	// handshakeDelay and renewalDelay are nanoseconds.
-	handshakeDelay, renewalDelay atomic.Int64
-	isOverloaded, hasNoRoute     atomic.Bool
+	// The delays are nanoseconds.
+	handshakeDelay, grantDelay, renewalDelay atomic.Int64
+	isOverloaded, hasNoRoute, rejectsHedges  atomic.Bool
 	// handshakes counts those that have begun, and open the connections that have not ended.
 	handshakes, open atomic.Int64
 
@@ -73,8 +73,13 @@ func (b *busyCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	answer := object{"header": object{}, "outcome": "RELEASED"}
 	switch kind {
 	case "acquire":
+		sleep(r.Context(), time.Duration(b.grantDelay.Load()))
 		answer["granted"] = object{"lease": object{"token": "1"}}
 	case "renew":
+		if b.rejectsHedges.Load() && b.count("renew") > 1 {
+			http.Error(w, `{"error": {"code": 403, "status": "PERMISSION_DENIED", "message": "no"}}`, http.StatusForbidden)
+			return
+		}
 		sleep(r.Context(), time.Duration(b.renewalDelay.Load()))
 		answer["results"], answer["overloaded"] = []object{{"renewed": object{"duration": "6s"}}}, b.isOverloaded.Load()
 	case "watch":
@@ -133,15 +138,40 @@ func TestAStandbySurvivesAHedgeThatLoses(t *testing.T) {
 	equal(t, []any{b.handshakes.Load(), b.open.Load(), lease.Err()}, []any{int64(2), int64(2), nil})
 }
 
-func TestAnOverloadedClusterGetsNoHedgeAndNoStandby(t *testing.T) {
+func TestAnOverloadedClusterGetsFewerRenewalsNoHedgeAndNoStandby(t *testing.T) {
 	b := newBusyCluster(t, 3, 10*time.Second)
 	b.isOverloaded.Store(true)
+	b.renewalDelay.Store(int64(800 * time.Millisecond))
 	lease := b.hold(t)
 	time.Sleep(firstStandby.most + time.Second)
+	// The first renewal comes after 0.8 s, and each other one after half of 5 s.
+	equal(t, b.count("renew") <= 6, true)
 	b.renewalDelay.Store(int64(time.Hour))
 	<-lease.Lost()
 	equal(t, b.handshakes.Load(), 1)
 	equal(t, strings.Contains(lease.Err().Error(), errSilent.Error()), true)
+}
+
+func TestANodeThatReturnsWaitsForASlowGrant(t *testing.T) {
+	b := newBusyCluster(t, 2, 6*time.Second)
+	b.renewalDelay.Store(int64(time.Hour))
+	heartbeat := must(b.client.Heartbeat("a", HeartbeatOptions{Duration: 3 * time.Second}))
+	isBeating := func() bool { return heartbeat.Status().State == HeartbeatBeating }
+	within(t, time.Minute, "it beats", isBeating)
+	b.grantDelay.Store(int64(2500 * time.Millisecond))
+	within(t, time.Minute, "it returns", func() bool { return b.count("acquire") > 1 })
+	b.renewalDelay.Store(0)
+	within(t, time.Minute, "it beats again", isBeating)
+	equal(t, b.count("acquire"), 2)
+}
+
+func TestARejectedHedgeDoesNotEndAClaim(t *testing.T) {
+	b := newBusyCluster(t, 2, 10*time.Second)
+	b.rejectsHedges.Store(true)
+	b.renewalDelay.Store(int64(2 * time.Second))
+	_, _, err := b.client.transport.claim(t.Context(), []object{{"token": "1"}}, time.Minute, now()+time.Minute)
+	check(err)
+	equal(t, b.count("renew") > 1, true)
 }
 
 func TestParkedConnectionsAreBoundedAndClosedWithTheClient(t *testing.T) {

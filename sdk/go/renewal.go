@@ -32,7 +32,7 @@ type renewalAttempt struct {
 func (r *renewal) run(ctx context.Context) *renewalAttempt {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(errSilent)
-	t, ended, silentAt := r.transport, make(chan *renewalAttempt), r.schedule.begun+r.schedule.patience()
+	t, ended, silentAt := r.transport, make(chan *renewalAttempt), r.schedule.begun+r.schedule.left/2
 	var policy race[*endpoint]
 	var open []*renewalAttempt
 	for endpoints := t.renewalOrder(); ctx.Err() == nil; endpoints = t.list() {
@@ -62,7 +62,7 @@ func (r *renewal) run(ctx context.Context) *renewalAttempt {
 				t.load.Store(loadOfResponse(now(), a.sent, r.schedule, a.answer.Overloaded))
 				t.standby.renewed(a.endpoint, a.announcement)
 				return a
-			} else if r.endsAfter(a.failure) {
+			} else if r.endsAfter(a.failure) && len(open) == 1 {
 				return nil
 			}
 			index := slices.Index(open, a)

@@ -16,6 +16,8 @@ const (
 	minSearchStep = 100 * time.Millisecond
 	// quickResponse is the slowest response after which a silence is taken for a dead replica, not for a busy cluster.
 	quickResponse = time.Second
+	// An overloaded cluster gets a hedge only after overloadPatience times its last response time.
+	overloadPatience = 4
 	// overloadTime is the time for which a client believes a report of overload.
 	overloadTime   = 30 * time.Second
 	minBackoff     = 10 * time.Millisecond
@@ -30,6 +32,11 @@ func renewalDelay(interval, granted time.Duration, jitter, random float64) time.
 	return scale(min(interval, granted/3), max(1+jitter*(2*random-1), 0))
 }
 
+// postponed returns the time of the next renewal after a report of overload: halfway to the end, or after three intervals.
+func postponed(due, sent, end time.Duration) time.Duration {
+	return max(due, sent+min((end-sent)/2, 3*(due-sent)))
+}
+
 // rejoinDelay returns the pause before a heartbeat asks for its lost lease again, after so many calls that have failed.
 func rejoinDelay(duration time.Duration, failures int, random float64) time.Duration {
 	return scale(min(duration/4, maxRejoinDelay)/(4>>min(failures, 2)), random)
@@ -37,14 +44,14 @@ func rejoinDelay(duration time.Duration, failures int, random float64) time.Dura
 
 // load is what the last renewal of a client has shown of the cluster.
 type load struct {
-	isSlow          bool
-	overloadedUntil time.Duration
+	isSlow                        bool
+	overloadedUntil, responseTime time.Duration
 }
 
 // loadOfResponse judges a response that has arrived now, for an attempt that was sent then.
 func loadOfResponse(now, sent time.Duration, s schedule, isOverloaded bool) load {
 	if isOverloaded {
-		return load{true, now + overloadTime}
+		return load{true, now + overloadTime, now - sent}
 	}
 	return load{isSlow: now-sent > quickResponse || s.interval > 0 && now-sent > s.interval}
 }
@@ -54,29 +61,32 @@ func (l load) isLight() bool { return !l.isSlow }
 
 // schedule has the times of one renewal.
 type schedule struct {
-	begun, left, interval time.Duration
-	mayHedge, maySearch   bool
+	// patience is the silence after which it is hedged.
+	begun, left, interval, patience time.Duration
+	maySearch                       bool
 }
 
 // newSchedule plans a renewal that should succeed within the time left. A claim has an interval of 0.
 func newSchedule(now, left, interval time.Duration, l load) schedule {
-	return schedule{now, left, interval, now >= l.overloadedUntil, l.isLight()}
+	patience := max(left/2, minHedgeDelay)
+	if now < l.overloadedUntil {
+		patience = max(patience, left-left/4, overloadPatience*l.responseTime)
+	}
+	return schedule{now, left, interval, patience, l.isLight()}
 }
 
-func (s schedule) patience() time.Duration { return max(s.left/2, minHedgeDelay) }
-
-func (s schedule) step() time.Duration { return s.patience() / searchHedges }
+func (s schedule) step() time.Duration { return s.patience / searchHedges }
 
 // attemptDue returns the time at which an attempt begins beside so many open ones. The third waits for one and a half
 // intervals, so that slow responses at most double what a client sends.
 func (s schedule) attemptDue(open int) time.Duration {
-	switch {
-	case open == 0:
+	switch open {
+	case 0:
 		return s.begun
-	case open == 1 && s.mayHedge:
-		return s.begun + s.patience()
-	case open == 2 && s.mayHedge:
-		return s.begun + max(s.patience(), s.interval)*3/2
+	case 1:
+		return s.begun + s.patience
+	case 2:
+		return s.begun + max(s.patience, s.interval)*3/2
 	}
 	return noTime
 }

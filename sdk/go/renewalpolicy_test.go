@@ -72,6 +72,9 @@ func TestRenewalDelaysAreThoseOfTheVectors(t *testing.T) {
 		delay := renewalDelay(millis(c["interval_ms"]), millis(c["granted_ms"]), jitter, random)
 		equal(t, inMillis(delay), c["delay_ms"].(float64))
 	}
+	for _, c := range cases(t, "renewals.json", "postponements") {
+		equal(t, postponed(millis(c["due_ms"]), millis(c["sent_ms"]), millis(c["end_ms"])), millis(c["then_ms"]))
+	}
 	for _, c := range cases(t, "renewals.json", "rejoin_delays") {
 		delay := rejoinDelay(millis(c["duration_ms"]), int(c["failures"].(float64)), c["random"].(float64))
 		equal(t, inMillis(delay), c["delay_ms"].(float64))

@@ -136,8 +136,8 @@ impl LeaseBuilder {
         /// Sets how long before its deadline the SDK reports a lease as lost if renewals fail. Your work has this much
         /// time to stop before the lease expires. Default: a third of the duration.
         stop_before(time: Duration) => stop_before = Some(time);
-        /// Sets the maximum interval between renewals. The upper limit is a third of the duration. Default: 2/15 of the
-        /// duration (2 s).
+        /// Sets the interval between renewals. The upper limit is a third of the duration. An overloaded cluster can
+        /// stretch it up to three times. Default: 2/15 of the duration (2 s).
         renew_every(interval: Duration) => renew_every = Some(interval);
         /// Randomly varies [`LeaseBuilder::renew_every`] by this fraction in either direction. For example, 0.04 is
         /// 4 %. Default: 0.

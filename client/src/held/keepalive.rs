@@ -26,7 +26,7 @@ use crate::{
         error::{Error, Failure},
         info::EndReason,
         per_runtime::PerRuntime,
-        renewal_policy::renewal_delay,
+        renewal_policy::{postponed, renewal_delay},
         sleeper::Sleeper,
     },
     held::{
@@ -309,6 +309,7 @@ impl Task {
     fn answered(&mut self, answer: Result<BatchAnswer, JoinError>) {
         // These tasks do not panic, and nobody aborts them while this one runs.
         let Ok(BatchAnswer { tokens, answer }) = answer else { return };
+        let (now, is_overloaded) = (self.now(), answer.as_ref().is_ok_and(|answer| answer.response.overloaded));
         let mut reclaimed = Vec::new();
         for (at, token) in tokens.into_iter().enumerate() {
             let Some(kept) = self.kept.get_mut(&token) else { continue };
@@ -319,7 +320,13 @@ impl Task {
                     let duration = convert::duration(*duration).unwrap_or_default();
                     kept.hold.renewed(sent, duration);
                     kept.hold.note_yield(sent, convert::duration(*yield_in));
-                    kept.due = Some(sent.elapsed_max(self.base) + delay(&self.transport, &kept.hold, duration));
+                    let sent = sent.elapsed_max(self.base);
+                    let mut due = sent + delay(&self.transport, &kept.hold, duration);
+                    if is_overloaded {
+                        due = postponed(due, sent, now + kept.hold.until_give_up());
+                        kept.hold.expect_renewal_at(self.base.plus(due));
+                    }
+                    kept.due = Some(due);
                 }
                 Ok(Some((Answer::Lost(Lost { reason, .. }), _))) => {
                     kept.hold
@@ -393,6 +400,8 @@ impl Drop for Task {
 
 #[cfg(test)]
 mod tests {
+    use tenure_proto::v1::{RenewResponse, RenewResult};
+
     use super::*;
     use crate::{
         Client,
@@ -433,6 +442,24 @@ mod tests {
             });
             let sizes: serde_json::Value = answers.iter().map(|answer| answer.tokens.len()).collect();
             assert_eq!(sizes, case["messages"], "{}", case["name"]);
+        }
+    }
+
+    #[test]
+    fn report_of_overload_postpones_the_next_renewal() {
+        let clock = Arc::new(ManualClock::default());
+        let client = Client::builder().endpoints(["a:1"]).clock(Arc::<ManualClock>::clone(&clock)).build().unwrap();
+        let [renew_every, stop_before, duration] = [2, 5, 15].map(Duration::from_secs);
+        let terms = Terms { stop_before, renew_every, jitter: 0.0, claim_first: false, release_on_panic: false };
+        for (overloaded, due) in [(false, renew_every), (true, (safe_duration(duration) - stop_before) / 2)] {
+            let mut task = Task::new(client.transport(), mpsc::unbounded_channel().1);
+            let hold = Arc::new(clock.hold(1, terms, duration));
+            task.kept.insert(1, Kept { hold, due: None, next: Duration::ZERO, number: None });
+            let renewed = Renewed { duration: duration.try_into().ok(), ..Renewed::default() };
+            let results = vec![RenewResult { result: Some(Answer::Renewed(renewed)) }];
+            let response = RenewResponse { results, overloaded, ..RenewResponse::default() };
+            task.answered(Ok(BatchAnswer { tokens: vec![1], answer: Ok(Answered { response, sent: task.base }) }));
+            assert_eq!(task.kept[&1].due, Some(due));
         }
     }
 }

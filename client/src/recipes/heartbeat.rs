@@ -280,6 +280,10 @@ impl Task {
     /// [`Error::Misuse`], which trying again does not cure.
     async fn acquire(&self, was_given_up: bool) -> Result<Lease, Error> {
         let mut failures = 0;
+        if was_given_up {
+            // All nodes may be returning now, and an attempt that times out costs the cluster as much as one that works.
+            self.lease.client.transport().silences.assume_slow();
+        }
         loop {
             if was_given_up || failures > 0 {
                 let random = self.lease.client.transport().random.fraction();

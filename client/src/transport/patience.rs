@@ -37,6 +37,11 @@ impl Silences {
         }
     }
 
+    /// Takes the cluster for slow until the next quick response.
+    pub(crate) fn assume_slow(&self) {
+        self.lock().0 = SILENCES_OF_SLOW_CLUSTER;
+    }
+
     pub(super) fn reset(&self) {
         self.lock().0 = 0;
     }

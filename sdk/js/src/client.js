@@ -82,7 +82,8 @@ export class Client {
   }
 
   heartbeat(node = '', options = undefined) {
-    return new Heartbeat(node, options, (...request) => this.#acquirePlan(...request), this.#closed.signal);
+    const { latency } = this.#transport;
+    return new Heartbeat(node, options, (...request) => this.#acquirePlan(...request), this.#closed.signal, latency);
   }
 
   nodes(options) {

@@ -6,6 +6,7 @@ import { misuse } from './errors.js';
 import { termsOf } from './hold.js';
 import { Lease } from './lease.js';
 import { checkOptions, HEARTBEAT, STOP_HEARTBEAT } from './options.js';
+import { SILENCES_UNTIL_SLOW } from './pacing.js';
 import { rejoinDelay, renewalDelay } from './renewal-policy.js';
 import { link, sleep, unlessAborted } from './signals.js';
 import { delayOf } from './standing.js';
@@ -15,7 +16,6 @@ export const NODES_NAMESPACE = 'nodes';
 const DEFAULT_DURATION_MS = 40_000;
 /** The share by which the interval varies, so that nodes that start together drift apart. */
 const JITTER = 0.04;
-const MAX_RETRY_DELAY_MS = 1000;
 
 /** @typedef {import('../index.d.ts').HeartbeatStatus} Status */
 /** @typedef {(namespace: string, name: string, plan: object, signal: AbortSignal) => Promise<Lease>} Acquire */
@@ -28,6 +28,7 @@ export class Heartbeat {
   #events = new EventEmitter().setMaxListeners(0);
   #stopped = new AbortController();
   #keepsLease = false;
+  #latency;
   /** @type {Promise<void>} */
   #running;
 
@@ -36,8 +37,10 @@ export class Heartbeat {
    * @param {Record<string, unknown> | undefined} given
    * @param {Acquire} acquire
    * @param {AbortSignal} closed The signal of the client.
+   * @param {import('./pacing.js').Latency} latency That of the client.
    */
-  constructor(node, given, acquire, closed) {
+  constructor(node, given, acquire, closed, latency) {
+    this.#latency = latency;
     if (typeof node !== 'string') throw misuse('the name of a node must be a string, and come before the options');
     closed.throwIfAborted();
     /** @type {import('../index.d.ts').HeartbeatOptions} */
@@ -147,10 +150,11 @@ export class Heartbeat {
   async #acquire(acquire, durationMs, signal) {
     // An overload costs many leases at once, and their holders must not come back together.
     const isRejoin = this.#lease?.signal.reason.reason === 'NOT_RENEWED';
+    // All nodes may be returning now, so the attempts get the time of a slow cluster.
+    if (isRejoin) this.#latency.silences = SILENCES_UNTIL_SLOW;
     for (let failures = 0; !signal.aborted; failures++) {
       try {
-        if (isRejoin) await sleep(rejoinDelay(durationMs, failures, Math.random()), signal);
-        else if (failures > 0) await sleep(Math.min(MAX_RETRY_DELAY_MS, durationMs / 10), signal);
+        if (isRejoin || failures > 0) await sleep(rejoinDelay(durationMs, failures, Math.random()), signal);
         return await acquire();
       } catch (thrown) {
         if (signal.aborted) return;

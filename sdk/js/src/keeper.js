@@ -1,5 +1,6 @@
 import { MAX_SLEEP_MS, now } from './clock.js';
 import { renew, renewCall } from './renewal.js';
+import { postponed } from './renewal-policy.js';
 import { described, quoted, warn } from './warnings.js';
 
 /** The time by which a renewal may be early, to share a message with others. */
@@ -116,11 +117,12 @@ export class Keeper {
       const left = Math.min(...batch.map((hold) => hold.remaining(begun)));
       const interval = Math.min(...batch.map((hold) => hold.interval));
       const timeLeft = (at) => Math.max(...batch.map((hold) => hold.remaining(at)));
-      const { sent, results } = await renew(this.#transport, call, { left, interval, timeLeft, onTrouble });
+      const { sent, results, overloaded } = await renew(this.#transport, call, { left, interval, timeLeft, onTrouble });
       for (const [index, hold] of batch.entries()) {
         hold.apply(results[index], sent);
         hold.reporter.sent = undefined;
         hold.due = sent + hold.interval;
+        if (overloaded) hold.reporter.due = hold.due = postponed(hold.due, sent, hold.deadline - hold.terms.stopBefore);
       }
     } catch (error) {
       onTrouble(error);

@@ -3,7 +3,7 @@
 /** The time that one replica has for its first message. */
 export const ATTEMPT_TIMEOUT_MS = 3000;
 /** The attempt timeout doubles after this many silent attempts in a row. */
-const SILENCES_UNTIL_SLOW = 3;
+export const SILENCES_UNTIL_SLOW = 3;
 /** Behind one address, a stream that had opened within this time reconnects with short attempts first. */
 const FAST_OPEN_MS = 500;
 const SHORT_ATTEMPTS = 6;

@@ -11,6 +11,8 @@ const MIN_SEARCH_STEP = 100;
 const QUICK_RESPONSE = 1000;
 /** The time for which a client believes a report of overload. */
 const OVERLOAD_TIME = 30_000;
+/** The multiple of its last response time for which an overloaded cluster must be silent before a hedge. */
+const OVERLOAD_PATIENCE = 4;
 const MIN_BACKOFF = 10;
 const MAX_BACKOFF = 500;
 const MAX_REJOIN_DELAY = 10_000;
@@ -18,6 +20,12 @@ const MAX_REJOIN_DELAY = 10_000;
 /** Returns the time from sending a successful renewal to sending the next one. */
 export const renewalDelay = (/** @type {number} */ interval, /** @type {number} */ granted, jitter = 0, random = 0) =>
   Math.min(interval, granted / 3) * Math.max(1 + jitter * (2 * random - 1), 0);
+
+/**
+ * Returns the time of the next renewal after a report of overload: halfway to the end, or after three intervals.
+ * @type {(due: number, sent: number, end: number) => number}
+ */
+export const postponed = (due, sent, end) => Math.max(due, sent + Math.min((end - sent) / 2, 3 * (due - sent)));
 
 /**
  * Returns the pause before a heartbeat asks for its lost lease again, after so many calls that have failed.
@@ -28,15 +36,16 @@ export const rejoinDelay = (duration, failures, random) =>
 
 /** What the last renewal of a client has shown. Only a light load allows connections that may not be needed. */
 export class Load {
-  constructor(isLight = true, overloadedUntil = 0) {
+  constructor(isLight = true, overloadedUntil = 0, responseTime = 0) {
     this.isLight = isLight;
     this.overloadedUntil = overloadedUntil;
+    this.responseTime = responseTime;
   }
 
   /** @type {(now: number, sent: number, schedule: Schedule, isOverloaded: boolean) => Load} */
   static ofResponse(now, sent, { interval }, isOverloaded) {
     const quick = Math.min(interval || QUICK_RESPONSE, QUICK_RESPONSE);
-    return isOverloaded ? new Load(false, now + OVERLOAD_TIME) : new Load(now - sent <= quick);
+    return isOverloaded ? new Load(false, now + OVERLOAD_TIME, now - sent) : new Load(now - sent <= quick);
   }
 }
 
@@ -52,15 +61,15 @@ export class Schedule {
     this.begun = now;
     this.left = left;
     this.interval = interval;
-    this.mayHedge = now >= load.overloadedUntil;
     this.maySearch = load.isLight;
-    this.patience = Math.max(left / 2, MIN_HEDGE_DELAY);
+    const inOverload = Math.max(0.75 * left, OVERLOAD_PATIENCE * load.responseTime);
+    this.patience = Math.max(now < load.overloadedUntil ? inOverload : left / 2, MIN_HEDGE_DELAY);
     this.step = this.patience / SEARCH_HEDGES;
   }
 
   /** Returns the time of an attempt beside `open` others. Slow responses at most double what a client sends. */
   attemptDue(/** @type {number} */ open) {
-    const delays = this.mayHedge ? [0, this.patience, 1.5 * Math.max(this.patience, this.interval)] : [0];
+    const delays = [0, this.patience, 1.5 * Math.max(this.patience, this.interval)];
     return this.begun + (delays[open] ?? Infinity);
   }
 

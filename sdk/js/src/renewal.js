@@ -9,7 +9,7 @@ import { first } from './transport.js';
 const MAX_ATTEMPT_MS = 24 * 3600 * 1000;
 
 /** @typedef {import('./transport.js').Transport} Transport */
-/** @typedef {{ sent: number, results: Untyped[] }} Answer The first response, and the time of its attempt. */
+/** @typedef {{ sent: number, results: Untyped[], overloaded?: boolean }} Answer The first response, and its sending. */
 /**
  * @typedef {object} Plan
  * @property {number} left The time within which the request should succeed.
@@ -65,7 +65,7 @@ export async function renew(transport, call, { left, interval, timeLeft, onTroub
       const messages = transport.attempt({ ...call, signal: stop.signal }, timeoutMs, route);
       const { results, overloaded } = await first(messages);
       if (leads) order.follow(endpoint);
-      news.answer ??= { sent, results };
+      news.answer ??= { sent, results, overloaded };
       transport.load = Load.ofResponse(now(), sent, schedule, overloaded);
       transport.standby.renewed(Object(route.connection));
     } catch (error) {

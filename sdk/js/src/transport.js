@@ -68,7 +68,7 @@ export class Transport {
   order;
   standby;
   load = new Load();
-  #latency = new Latency();
+  latency = new Latency();
   #config;
   #discovery;
   #openHedges = 0;
@@ -138,7 +138,7 @@ export class Transport {
     /** The number of failures in a row that a wrong setting has caused, for each endpoint. */
     const wrong = new Map();
     let wasServed = false;
-    const pace = new Pace(this.#latency, timeoutMs, call.maxSilenceMs ? began : Infinity);
+    const pace = new Pace(this.latency, timeoutMs, call.maxSilenceMs ? began : Infinity);
     for (let failures = 0; ; failures++) {
       call.signal?.throwIfAborted();
       const replicas = this.order.endpoints.reduce((sum, endpoint) => sum + endpoint.size, 0);

@@ -50,12 +50,21 @@ test('the first call goes to a random replica', async (t) => {
 
 for (const overloaded of [false, true]) {
   test(`a cluster that is ${overloaded ? 'overloaded gets no' : 'not overloaded gets a'} hedge`, async (t) => {
-    const before = (path, { count }) => (path === '/v1/renew' && count('/renew') > 1 ? never() : undefined);
+    const before = (path, { count }) => (path !== '/v1/renew' ? undefined : count('/renew') > 1 ? never() : sleep(300));
     const mock = await serve(t, { overloaded, before });
     await (await mock.client.tryAcquire('a', { durationMs: 3000 })).lost;
     assert.equal(mock.count('/renew') === 2, overloaded);
   });
 }
+
+test('an overloaded cluster gets fewer renewals, and a hedge if it was quick', async (t) => {
+  const times = [];
+  const before = (path) => (path === '/v1/renew' && times.push(performance.now()) === 2 ? never() : undefined);
+  const mock = await serve(t, { duration: '9s', overloaded: true, before });
+  const lease = await mock.client.tryAcquire('a', { durationMs: 9000 });
+  await until(() => times.length === 4);
+  assert.ok(times[1] - times[0] > 2500 && lease.remainingMs() > 0);
+});
 
 test('a late response leaves a spare', async (t) => {
   const mock = await serve(t, { timeoutMs: 3000, before: (_, { paths }) => sleep(paths.length === 1 ? 1500 : 0) });
@@ -146,6 +155,18 @@ test('a heartbeat waits longer after each call that fails', async (t) => {
   const pauseAfter = (time) => arrivals.find((arrival) => arrival > time) - time;
   assert.ok(pauseAfter(lost) > 450 && pauseAfter(failed) > 900, `${[lost, failed].map(pauseAfter)}`);
   mock.before = () => {};
+  await heartbeat.stop();
+});
+
+test('a node that returns waits for a slow grant', async (t) => {
+  const mock = await serve(t, { timeoutMs: 3000 });
+  const heartbeat = mock.client.heartbeat('a', { durationMs: 3000 });
+  await until(() => heartbeat.status().state === 'beating');
+  mock.before = (path) => (path.endsWith('/acquire') ? sleep(1500) : 503);
+  await until(() => mock.count('/acquire') === 2);
+  mock.before = () => {};
+  await until(() => heartbeat.status().state === 'beating');
+  assert.equal(mock.count('/acquire'), 2);
   await heartbeat.stop();
 });
 

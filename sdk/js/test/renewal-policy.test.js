@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { Load, Race, rejoinDelay, renewalDelay, Schedule } from '../src/renewal-policy.js';
+import { Load, postponed, Race, rejoinDelay, renewalDelay, Schedule } from '../src/renewal-policy.js';
 
 const vectors = JSON.parse(readFileSync(new URL('../../../sdk-tests/renewals.json', import.meta.url)));
 
@@ -43,6 +43,9 @@ test('renewal decisions are those of the traces', () => {
 test('renewal and rejoin delays are those of the vectors', () => {
   for (const { interval_ms, granted_ms, jitter, random, delay_ms } of vectors.renewal_delays) {
     assert.equal(Math.round(renewalDelay(interval_ms, granted_ms, jitter, random)), delay_ms);
+  }
+  for (const { due_ms, sent_ms, end_ms, then_ms } of vectors.postponements) {
+    assert.equal(postponed(due_ms, sent_ms, end_ms), then_ms);
   }
   for (const { duration_ms, failures, random, delay_ms } of vectors.rejoin_delays) {
     assert.equal(Math.round(rejoinDelay(duration_ms, failures, random)), delay_ms);

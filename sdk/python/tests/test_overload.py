@@ -102,10 +102,41 @@ def test_the_first_call_goes_to_a_random_replica():
 def test_an_overloaded_cluster_gets_no_hedge(serve, is_overloaded):
     server = serve()
     server.is_overloaded = is_overloaded
-    server.before = lambda path: silence(server, "/renew") if path == "/v1/renew" else None
+    server.before = lambda path: (time.sleep(0.3) or silence(server, "/renew")) if path == "/v1/renew" else None
     with client_of(server) as client:
         assert client.lease("a", duration=3, raise_on_loss=False).acquire().lost.wait(TIMEOUT)
         assert (server.count("/renew") == 2) is is_overloaded
+
+
+def test_an_overloaded_cluster_gets_fewer_renewals_and_a_hedge_if_it_was_quick(serve):
+    server, times, renewed_again = serve(), [], threading.Event()
+    server.duration, server.is_overloaded = "9s", True
+
+    def before(path):
+        if path == "/v1/renew":
+            times.append(time.monotonic())
+            if len(times) == 2:
+                server.ended.wait(TIMEOUT)
+            elif len(times) == 4:
+                renewed_again.set()
+
+    server.before = before
+    with client_of(server) as client, client.lease("a", duration=9) as lease:
+        assert renewed_again.wait(TIMEOUT)
+        assert times[1] - times[0] > 2.5 and lease.valid
+
+
+def test_a_holder_keeps_its_connection_between_distant_renewals(serve, monkeypatch):
+    monkeypatch.setattr(http, "IDLE_TIMEOUT", 0.2)
+    server = serve()
+    server.duration = "9s"
+    with client_of(server) as client:
+        with client.lease("a", duration=9):
+            until(lambda: server.count("/renew") == 1)
+            accepted = server.accepted
+            until(lambda: server.count("/renew") == 3)
+            assert server.accepted == accepted
+        until(lambda: not server.open_connections())
 
 
 def test_a_late_response_leaves_a_spare(serve):
@@ -227,6 +258,16 @@ def test_a_heartbeat_waits_longer_after_each_call_that_fails(serve, monkeypatch)
         server.before = lambda _: None
     assert [delay[:2] for delay in delays[:3]] == [(1, 0), (1, 1), (1, 2)]
     assert len({delay[2] for delay in delays}) == len(delays)
+
+
+def test_a_node_that_returns_waits_for_a_slow_grant(serve):
+    server = serve()
+    with client_of(server, attempt_timeout=1) as client, client.heartbeat("a", duration=3):
+        server.before = lambda path: time.sleep(1.5) if path.endswith("/acquire") else 503
+        until(lambda: server.count("/acquire") == 2)
+        server.before, renewals = lambda _: None, server.count("/renew")
+        until(lambda: server.count("/renew") > renewals)
+        assert server.count("/acquire") == 2
 
 
 @pytest.mark.parametrize("call", ["get", "wait", "watch"])

@@ -5,7 +5,17 @@ import json
 import pytest
 from support import SDK
 
-from tenure._core.renewal_policy import Failed, Load, Race, Schedule, Send, Wait, rejoin_delay, renewal_delay
+from tenure._core.renewal_policy import (
+    Failed,
+    Load,
+    Race,
+    Schedule,
+    Send,
+    Wait,
+    postponed,
+    rejoin_delay,
+    renewal_delay,
+)
 
 VECTORS = json.loads((SDK / "../../sdk-tests/renewals.json").read_text())
 
@@ -59,6 +69,11 @@ def test_decisions_are_those_of_the_traces(case):
 def test_renewal_delays_are_those_of_the_vectors(case):
     delay = renewal_delay(case["interval_ms"] / 1000, case["granted_ms"] / 1000, case["jitter"], case["random"])
     assert in_millis(delay) == case["delay_ms"]
+
+
+@pytest.mark.parametrize("case", VECTORS["postponements"])
+def test_postponements_are_those_of_the_vectors(case):
+    assert postponed(case["due_ms"], case["sent_ms"], case["end_ms"]) == case["then_ms"]
 
 
 @pytest.mark.parametrize("case", VECTORS["rejoin_delays"])

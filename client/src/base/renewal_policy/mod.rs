@@ -16,6 +16,8 @@ const MIN_SEARCH_STEP: Duration = Duration::from_millis(100);
 const QUICK_RESPONSE: Duration = Duration::from_secs(1);
 /// The time for which a client believes a report of overload.
 const OVERLOAD_TIME: Duration = Duration::from_secs(30);
+/// The multiple of its last response time for which an overloaded cluster must be silent before a renewal is hedged.
+const OVERLOAD_PATIENCE: u32 = 4;
 /// The first back-off; each further one is twice as long, up to [`MAX_BACKOFF`].
 pub(crate) const MIN_BACKOFF: Duration = Duration::from_millis(10);
 pub(crate) const MAX_BACKOFF: Duration = Duration::from_millis(500);
@@ -24,6 +26,13 @@ const MAX_REJOIN_DELAY: Duration = Duration::from_secs(10);
 /// Returns the time from sending a successful renewal to sending the next one.
 pub(crate) fn renewal_delay(interval: Duration, granted: Duration, jitter: f64, random: f64) -> Duration {
     interval.min(granted / 3).mul_f64(jitter.mul_add(random.mul_add(2.0, -1.0), 1.0).max(0.0))
+}
+
+/// Returns the time of the next renewal after a report of overload: halfway from the sending of the last one to the
+/// `end` of the hold. A cluster that cannot serve this rate in time cannot serve a higher one either. A program that
+/// has chosen a short interval waits for three of them at most.
+pub(crate) fn postponed(due: Duration, sent: Duration, end: Duration) -> Duration {
+    due.max(sent + (end.saturating_sub(sent) / 2).min(due.saturating_sub(sent) * 3))
 }
 
 /// Returns the pause before a heartbeat asks for its lost lease again, after so many calls that have failed.
@@ -36,14 +45,17 @@ pub(crate) fn rejoin_delay(duration: Duration, failures: u32, random: f64) -> Du
 pub(crate) struct Load {
     is_slow: bool,
     overloaded_until: Duration,
+    response_time: Duration,
 }
 
 impl Load {
     /// Judges a response that has arrived at `now`, for an attempt that was `sent` then.
     pub(crate) fn of_response(now: Duration, sent: Duration, schedule: &Schedule, is_overloaded: bool) -> Self {
         let quick = if schedule.interval.is_zero() { QUICK_RESPONSE } else { schedule.interval.min(QUICK_RESPONSE) };
+        let response_time = now.saturating_sub(sent);
         Self {
-            is_slow: is_overloaded || now.saturating_sub(sent) > quick,
+            is_slow: is_overloaded || response_time > quick,
+            response_time,
             overloaded_until: if is_overloaded { now.saturating_add(OVERLOAD_TIME) } else { Duration::ZERO },
         }
     }
@@ -60,32 +72,31 @@ pub(crate) struct Schedule {
     begun: Duration,
     left: Duration,
     interval: Duration,
-    may_hedge: bool,
+    /// The silence after which it is hedged.
+    patience: Duration,
     may_search: bool,
 }
 
 impl Schedule {
     /// Plans a renewal that should succeed within the time `left`. A claim has an `interval` of zero.
     pub(crate) fn new(now: Duration, left: Duration, interval: Duration, load: Load) -> Self {
-        Self { begun: now, left, interval, may_hedge: now >= load.overloaded_until, may_search: load.is_light() }
-    }
-
-    fn patience(&self) -> Duration {
-        (self.left / 2).max(MIN_HEDGE_DELAY)
+        let in_overload = (left - left / 4).max(load.response_time * OVERLOAD_PATIENCE);
+        let patience = if now < load.overloaded_until { in_overload } else { left / 2 }.max(MIN_HEDGE_DELAY);
+        Self { begun: now, left, interval, patience, may_search: load.is_light() }
     }
 
     fn step(&self) -> Duration {
-        self.patience() / SEARCH_HEDGES
+        self.patience / SEARCH_HEDGES
     }
 
     /// Returns the time at which an attempt begins beside `open` others. The third waits for one and a half intervals,
     /// so that slow responses at most double what a client sends.
     pub(crate) fn attempt_due(&self, open: usize) -> Duration {
-        let longer = self.patience().max(self.interval);
+        let longer = self.patience.max(self.interval);
         self.begun.saturating_add(match open {
             0 => Duration::ZERO,
-            1 if self.may_hedge => self.patience(),
-            2 if self.may_hedge => longer.saturating_add(longer / 2),
+            1 => self.patience,
+            2 => longer.saturating_add(longer / 2),
             _ => Duration::MAX,
         })
     }

@@ -90,6 +90,10 @@ fn delays_are_those_of_the_vectors() {
         let [jitter, random] = ["jitter", "random"].map(|key| case[key].as_f64().unwrap());
         assert_eq!(in_millis(renewal_delay(interval, granted, jitter, random)), expected.as_millis(), "{case}");
     }
+    for case in cases("renewals.json", "postponements") {
+        let [due, sent, end, expected] = ["due_ms", "sent_ms", "end_ms", "then_ms"].map(|key| millis(&case[key]));
+        assert_eq!(postponed(due, sent, end), expected, "{case}");
+    }
     for case in cases("renewals.json", "rejoin_delays") {
         let failures = case["failures"].as_u64().unwrap().try_into().unwrap();
         let delay = rejoin_delay(millis(&case["duration_ms"]), failures, case["random"].as_f64().unwrap());

@@ -108,7 +108,7 @@ pub(crate) fn may_act_before_claim(
 pub(crate) struct Terms {
     /// The time before the deadline at which the hold is given up, so that work under it has time to stop.
     pub(crate) stop_before: Duration,
-    /// The longest time between renewals.
+    /// The longest time between renewals, unless the cluster is overloaded.
     pub(crate) renew_every: Duration,
     /// The share of `renew_every` by which it varies, up and down.
     pub(crate) jitter: f64,

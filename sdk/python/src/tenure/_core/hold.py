@@ -18,7 +18,7 @@ from . import clock
 from .bid import Share
 from .clock import MAX_SLEEP, Instant
 from .guard import UNREGISTERED
-from .renewal_policy import renewal_delay
+from .renewal_policy import postponed, renewal_delay
 from .reports import Report, Reporter
 from .runtime import log, process
 from .threads import Signal
@@ -186,6 +186,11 @@ class Hold:
             self._give_up = max(self._give_up, sent.plus(safe_duration(duration) - self.terms.stop_before))
             self.last_error, self.interval = None, renewal_delay(self.terms.renew_every, duration or math.inf)
             self.reporter.due, self.reporter.last_reason = sent.plus(self.interval), ""
+
+    def postpone(self, sent: Instant) -> Instant:
+        """Returns the time of the next renewal after a report of overload. Only the background thread calls this."""
+        self.reporter.due = due = sent.plus(postponed(self.interval, 0, sent.until(self._give_up)))
+        return due
 
     def asked_to_yield(self, sent: Instant, yield_in: float | None) -> None:
         """Notes the `yield_in` of an answer, if it has one. Only the background thread calls this."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sized
 from contextlib import suppress
 from typing import Any, NamedTuple
 from urllib.parse import urlencode, urlsplit
@@ -39,10 +39,13 @@ class Request(NamedTuple):
 
 
 class Pool:
-    """Connections that no attempt uses. It keeps each for so many seconds, and closes those beyond its limit."""
+    """Connections that no attempt uses. It keeps each for so many seconds, and closes those beyond its limit.
 
-    def __init__(self, limit: int, seconds: float) -> None:
-        self.limit, self._seconds = limit, seconds
+    Its last connection stays for as long as `holds` has entries, because their next renewal needs it.
+    """
+
+    def __init__(self, limit: int, seconds: float, holds: Sized = ()) -> None:
+        self.limit, self._seconds, self._holds = limit, seconds, holds
         self._timers: dict[Connection, asyncio.TimerHandle] = {}
 
     def add(self, connection: Connection) -> None:
@@ -50,8 +53,14 @@ class Pool:
         self.close(lambda it: not (it.is_busy or it.is_idle))
         if len(self._timers) >= self.limit:
             return connection.close()
-        loop = asyncio.get_running_loop()
-        self._timers[connection] = loop.call_later(self._seconds, self.close, lambda it: it is connection)
+        self._timers[connection] = asyncio.get_running_loop().call_later(self._seconds, self._expire, connection)
+
+    def _expire(self, connection: Connection) -> None:
+        del self._timers[connection]
+        if len(self._holds) and connection.is_idle and not self.idle():
+            self.add(connection)
+        else:
+            connection.close()
 
     def idle(self, endpoint: Endpoint | None = None) -> list[Connection]:
         """Returns the connections to one endpoint or to all that can carry a request, with the newest last."""
@@ -74,12 +83,12 @@ class Pool:
 class Endpoint:
     """A replica, and the unused connections to it. All endpoints of a client share the pool of `parked` ones."""
 
-    def __init__(self, url: str, settings: Settings, parked: Pool) -> None:
+    def __init__(self, url: str, settings: Settings, parked: Pool, holds: Sized = ()) -> None:
         self.url, self.settings, self.parked = url, settings, parked
         self.parts = urlsplit(url)
         self.is_secure = self.parts.scheme == "https"
         self.addresses = Addresses(self.parts.hostname or "", self.parts.port or (443 if self.is_secure else 80))
-        self.unused = Pool(MAX_IDLE, IDLE_TIMEOUT)
+        self.unused = Pool(MAX_IDLE, IDLE_TIMEOUT, holds)
 
 
 class Connection:

@@ -195,7 +195,7 @@ class Keepalive:
         for hold, result in zip(holds, results):
             self._apply(hold, sent, result)
             hold.reporter.sent = None
-            self.plan(hold, sent.plus(hold.interval))
+            self.plan(hold, hold.postpone(sent) if answer.get("overloaded") else sent.plus(hold.interval))
 
     def _apply(self, hold: Hold, sent: Instant, result: Json) -> None:
         if "renewed" in result:

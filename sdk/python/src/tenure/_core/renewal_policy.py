@@ -19,6 +19,8 @@ MIN_SEARCH_STEP = 0.1
 QUICK_RESPONSE = 1.0
 # The time for which a client believes a report of overload.
 OVERLOAD_TIME = 30.0
+# The multiple of its last response time for which an overloaded cluster must be silent before a hedge.
+OVERLOAD_PATIENCE = 4
 MIN_BACKOFF = 0.01
 MAX_BACKOFF = 0.5
 MAX_REJOIN_DELAY = 10.0
@@ -27,6 +29,11 @@ MAX_REJOIN_DELAY = 10.0
 def renewal_delay(interval: float, granted: float, jitter: float = 0, random: float = 0) -> float:
     """Returns the time from sending a successful renewal to sending the next one."""
     return min(interval, granted / 3) * max(1 + jitter * (2 * random - 1), 0)
+
+
+def postponed(due: float, sent: float, end: float) -> float:
+    """Returns the time of the next renewal after a report of overload: halfway to the end, or after three intervals."""
+    return max(due, sent + min((end - sent) / 2, 3 * (due - sent)))
 
 
 def rejoin_delay(duration: float, failures: int, random: float) -> float:
@@ -44,12 +51,13 @@ class Load(NamedTuple):
 
     is_light: bool = True
     overloaded_until: float = 0
+    response_time: float = 0
 
     @staticmethod
     def of_response(now: float, sent: float, schedule: Schedule, is_overloaded: bool) -> Load:
         """Judges a response that has arrived at `now`, for an attempt that was `sent` then."""
         is_slow = _is_before(sent + min(schedule.interval or QUICK_RESPONSE, QUICK_RESPONSE), now)
-        return Load(False, now + OVERLOAD_TIME) if is_overloaded else Load(not is_slow)
+        return Load(False, now + OVERLOAD_TIME, now - sent) if is_overloaded else Load(not is_slow)
 
 
 class Schedule:
@@ -57,13 +65,13 @@ class Schedule:
 
     def __init__(self, now: float, left: float, interval: float, load: Load) -> None:
         self.begun, self.left, self.interval = now, left, interval
-        self.may_hedge, self.may_search = not _is_before(now, load.overloaded_until), load.is_light
-        self.patience = max(left / 2, MIN_HEDGE_DELAY)
+        in_overload, self.may_search = max(0.75 * left, OVERLOAD_PATIENCE * load.response_time), load.is_light
+        self.patience = max(in_overload if _is_before(now, load.overloaded_until) else left / 2, MIN_HEDGE_DELAY)
         self.step = self.patience / SEARCH_HEDGES
 
     def attempt_due(self, others: int) -> float:
         """Returns the time of an attempt beside so many others. Slow responses at most double what a client sends."""
-        delays = [0, self.patience, 1.5 * max(self.patience, self.interval)] if self.may_hedge else [0]
+        delays = [0, self.patience, 1.5 * max(self.patience, self.interval)]
         return self.begun + delays[others] if others < len(delays) else math.inf
 
     def search_due(self, others: int, newest: float) -> float:

@@ -12,10 +12,11 @@ from typing import Any
 from .._errors import Misuse, Refused, TenureError
 from .._info import LeaseInfo, Node, is_live
 from .._names import digest, safe_name, unique_holder
-from .acquire import DEFAULT_DURATION, RETRY_DELAY, LeaseOptions, Spec, campaign
+from .acquire import DEFAULT_DURATION, LeaseOptions, Spec, campaign
 from .bid import refuse_share
 from .hold import Hold
 from .options import checked
+from .pacing import SILENCES_UNTIL_SLOW
 from .renewal_policy import rejoin_delay
 from .runtime import log, random
 from .session import Session
@@ -47,6 +48,8 @@ def heartbeat_spec(node: str, options: Mapping[str, Any]) -> Spec:
     refuse_share(options, "a heartbeat")
     node, duration = node or socket.gethostname().lower(), options.get("duration", 40.0)
     defaults = {**_presence_timing(duration, 4), "holder": node, "reclaim": True}
+    # Nodes that start together must not renew together.
+    defaults["renew_every"] *= 0.96 + 0.08 * random.random()
     return Spec(NODES_NAMESPACE, node, {**defaults, **options}).of_kind("heartbeat")
 
 
@@ -106,15 +109,17 @@ class Standing:
                 await self.session.give_back(self.hold)
 
     async def _acquire(self) -> None:
-        earlier, failures = self.hold, itertools.count()
+        earlier = self.hold
         reason = earlier and earlier.reason()
+        failures = itertools.count(0 if reason == "NOT_RENEWED" else 1)
 
         def pause() -> float:
             # An overload costs many leases at once, and their holders must not come back together.
-            is_spread = reason == "NOT_RENEWED"
-            return rejoin_delay(self.spec.terms.duration, next(failures), random.random()) if is_spread else RETRY_DELAY
+            return rejoin_delay(self.spec.terms.duration, next(failures), random.random())
 
         if reason == "NOT_RENEWED":
+            # All nodes may be returning now, so the attempts get the time of a slow cluster.
+            self.session.latency.silences = SILENCES_UNTIL_SLOW
             await asyncio.sleep(pause())
         # A process whose name was taken over waits until the other one is gone, or the two would fight for ever.
         spec = self.spec.but({"reclaim": False}) if reason == "RECLAIMED" else self.spec

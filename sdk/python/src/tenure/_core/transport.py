@@ -72,11 +72,12 @@ class Transport:
         self._seed = os.urandom(16).hex()
         # The connections of attempts that were given up. Those that are idle again are the spares.
         self.parked = Pool(MAX_PARKED, MAX_PARKED_TIME)
-        self.endpoints = [Endpoint(url, settings, self.parked) for url in sorted(settings.urls, key=self._rank)]
-        # The endpoints that have failed since the client last looked for its home, with the latest last.
-        self._failed: list[Endpoint] = []
         # The holds that are being renewed, each with the time of its next renewal, or None while one is unanswered.
         self.holds: dict[Hold, clock.Instant | None] = {}
+        urls = sorted(settings.urls, key=self._rank)
+        self.endpoints = [Endpoint(url, settings, self.parked, self.holds) for url in urls]
+        # The endpoints that have failed since the client last looked for its home, with the latest last.
+        self._failed: list[Endpoint] = []
         self.tasks: set[asyncio.Task[Any]] = set()
         self.release_hedges: set[asyncio.Task[Any]] = set()
         self.closed = False
@@ -210,7 +211,8 @@ class Transport:
         if advertised:
             self.endpoints = [endpoint for endpoint in self.endpoints if endpoint.url in wanted]
         for url in advertised - {endpoint.url for endpoint in self.endpoints}:
-            self.spawn(self._probe(Endpoint(url, self.settings, self.parked), answer["header"]["clusterId"]))
+            found = Endpoint(url, self.settings, self.parked, self.holds)
+            self.spawn(self._probe(found, answer["header"]["clusterId"]))
 
     async def _probe(self, endpoint: Endpoint, cluster_id: str) -> None:
         # Behind NAT an advertised address may lead nowhere, or to another cluster.

@@ -157,6 +157,8 @@ public final class Heartbeat implements AutoCloseable {
                 beat(next.run(Long.MAX_VALUE, withdrawal, release -> withdrawn = release, listener).orElseThrow());
                 failures = 0;
                 if (unreported != null) {
+                    // All nodes may be returning now, so the attempts get the time of a slow cluster.
+                    request.client().transport.latency.silences = Pace.SILENCES_UNTIL_SLOW;
                     pauseBeforeRejoin(0);
                 }
             } catch (TenureException failure) {

@@ -178,6 +178,10 @@ final class Keeper {
         for (Hold hold : batch) {
             hold.apply(results.next(), news.sent());
             hold.due = news.sent() + hold.interval(Math.random());
+            if (news.isOverloaded() && !hold.ended.isDone()) {
+                long at = Clock.now();
+                hold.report.due = hold.due = RenewalPolicy.postponed(hold.due, news.sent(), at + hold.timeLeft(at));
+            }
             wakeBy(hold.due);
             if (!hold.ended.isDone()) {
                 hold.report.sent = Report.NEVER;

@@ -26,7 +26,7 @@ final class Pace {
     private static final long MIN_URGENT_DELAY = 10 * Clock.MILLISECOND;
     private static final long MAX_URGENT_DELAY = 250 * Clock.MILLISECOND;
     /** The attempt timeout doubles after this many silent attempts in a row. */
-    private static final int SILENCES_UNTIL_SLOW = 3;
+    static final int SILENCES_UNTIL_SLOW = 3;
     /** Behind one address, a stream that had opened within this time reconnects with short attempts first. */
     private static final long FAST_OPEN = 500 * Clock.MILLISECOND;
     private static final int SHORT_ATTEMPTS = 6;

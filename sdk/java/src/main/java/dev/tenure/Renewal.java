@@ -14,7 +14,7 @@ import java.util.function.LongUnaryOperator;
 /** Sends a renewal or a claim as the {@link RenewalPolicy} decides. Each attempt has a thread. */
 final class Renewal {
     /** The results of the attempt that was sent at this time, or else a failure or a long silence. */
-    record News(List<Json> results, long sent, TenureException failure) {}
+    record News(List<Json> results, long sent, boolean isOverloaded, TenureException failure) {}
 
     /** The time for which a grant from the queue lasts without a renewal. */
     static final long CLAIM_TIME = 2 * Clock.SECOND;
@@ -58,7 +58,8 @@ final class Renewal {
                     return news;
                 }
                 last = news == null ? last : news.failure;
-                if (news != null && !(transport.replacesToken(last) && newTokens++ == 0) && !last.isTemporary()) {
+                if (news != null && !(transport.replacesToken(last) && newTokens++ == 0) && !last.isTemporary()
+                        && !renewal.mayStillWin()) {
                     throw last;
                 }
             }
@@ -68,15 +69,19 @@ final class Renewal {
         }
     }
 
+    private synchronized boolean mayStillWin() {
+        return isWon || !open.isEmpty();
+    }
+
     /** Sends the attempts that are due, and tells whether the renewal goes on. */
     synchronized boolean advance(long at) {
         while (!call.isClosed()) {
             // A release may come at any time, so only an attempt that has had its time counts as silent.
             List<Attempt> silent = open.stream().filter(attempt -> at - attempt.begun >= schedule.step()).toList();
-            if (!wasSilent && !silent.isEmpty() && at - schedule.begun() >= schedule.patience()) {
+            if (!wasSilent && !silent.isEmpty() && at - schedule.begun() >= schedule.left() / 2) {
                 wasSilent = true;
                 var silence = TenureException.unknown(silent.get(0).endpoint.url + ": " + Attempt.SILENT);
-                listener.accept(new News(null, 0, silence));
+                listener.accept(new News(null, 0, false, silence));
             }
             long time = left.applyAsLong(at);
             // The first attempt goes where the reserved connection leads.
@@ -126,12 +131,16 @@ final class Renewal {
             }
         } catch (TenureException failure) {
             if (failed(attempt, failure)) {
-                listener.accept(new News(null, 0, failure));
+                listener.accept(new News(null, 0, false, failure));
             }
             return;
         }
-        listener.accept(new News(answer.list("results"), attempt.begun, null));
+        listener.accept(new News(answer.list("results"), attempt.begun, isOverloaded(answer), null));
         transport.standby.renewed(attempt.endpoint, attempt.announcement);
+    }
+
+    private static boolean isOverloaded(Json answer) {
+        return answer.text("overloaded").equals("true");
     }
 
     /** Tells whether this response is the first, and then parks the other attempts. */
@@ -139,8 +148,7 @@ final class Renewal {
         if (call.isClosed()) {
             return false;
         }
-        boolean isOverloaded = answer.text("overloaded").equals("true");
-        transport.load = Load.ofResponse(Clock.now(), attempt.begun, schedule, isOverloaded);
+        transport.load = Load.ofResponse(Clock.now(), attempt.begun, schedule, isOverloaded(answer));
         if (leads) {
             transport.follow(attempt.endpoint);
         }

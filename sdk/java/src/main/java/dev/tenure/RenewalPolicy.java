@@ -21,6 +21,8 @@ final class RenewalPolicy {
     private static final long QUICK_RESPONSE = Clock.SECOND;
     /** The time for which a client believes a report of overload. */
     private static final long OVERLOAD_TIME = 30 * Clock.SECOND;
+    /** The multiple of its last response time for which an overloaded cluster must be silent before a hedge. */
+    private static final int OVERLOAD_PATIENCE = 4;
     private static final long MIN_BACKOFF = 10 * Clock.MILLISECOND;
     private static final long MAX_BACKOFF = 500 * Clock.MILLISECOND;
     private static final long MAX_REJOIN_DELAY = 10 * Clock.SECOND;
@@ -32,26 +34,33 @@ final class RenewalPolicy {
         return (long) (Math.min(interval, granted / 3) * Math.max(1 + jitter * (2 * random - 1), 0));
     }
 
+    /** Returns the time of the next renewal after a report of overload: halfway to the end, or three intervals on. */
+    static long postponed(long due, long sent, long end) {
+        return Math.max(due, sent + Math.min((end - sent) / 2, 3 * (due - sent)));
+    }
+
     /** Returns the pause before a heartbeat asks for its lost lease again, after so many calls that have failed. */
     static long rejoinDelay(long duration, long failures, double random) {
         return (long) (Math.min(duration / 4, MAX_REJOIN_DELAY) / (4 >> Math.min(failures, 2)) * random);
     }
 
     /** What the last renewal has shown. With a light load, a client may open connections that it might not need. */
-    record Load(boolean isLight, long overloadedUntil) {
-        static final Load INITIAL = new Load(true, Long.MIN_VALUE);
+    record Load(boolean isLight, long overloadedUntil, long responseTime) {
+        static final Load INITIAL = new Load(true, Long.MIN_VALUE, 0);
 
         /** Judges a response that has arrived now, for an attempt that was sent then. */
         static Load ofResponse(long now, long sent, Schedule schedule, boolean isOverloaded) {
             long quick = schedule.interval == 0 ? QUICK_RESPONSE : Math.min(schedule.interval, QUICK_RESPONSE);
-            return isOverloaded ? new Load(false, now + OVERLOAD_TIME) : new Load(now - sent <= quick, Long.MIN_VALUE);
+            long until = isOverloaded ? now + OVERLOAD_TIME : Long.MIN_VALUE;
+            return new Load(!isOverloaded && now - sent <= quick, until, now - sent);
         }
     }
 
     /** The times of a renewal that should succeed within the time left. A claim has an interval of zero. */
     record Schedule(long begun, long left, long interval, Load load) {
         long patience() {
-            return Math.max(left / 2, MIN_HEDGE_DELAY);
+            long inOverload = Math.max(left - left / 4, OVERLOAD_PATIENCE * load.responseTime);
+            return Math.max(begun < load.overloadedUntil ? inOverload : left / 2, MIN_HEDGE_DELAY);
         }
 
         long step() {
@@ -63,7 +72,7 @@ final class RenewalPolicy {
          * intervals, so that slow responses at most double what a client sends.
          */
         long attemptDue(int open) {
-            if (open > (begun >= load.overloadedUntil ? 2 : 0)) {
+            if (open > 2) {
                 return NEVER;
             }
             return begun + (open < 2 ? open * patience() : Math.max(patience(), interval) * 3 / 2);

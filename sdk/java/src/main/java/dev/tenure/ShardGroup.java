@@ -226,7 +226,7 @@ public final class ShardGroup implements AutoCloseable {
      */
     private void claim(List<Offer> batch) throws InterruptedException {
         List<Long> tokens = batch.stream().map(Offer::token).toList();
-        var claimed = new Renewal.News(Collections.nCopies(batch.size(), new Json(null)), Clock.now(), null);
+        var claimed = new Renewal.News(Collections.nCopies(batch.size(), new Json(null)), Clock.now(), false, null);
         try {
             claimed = Renewal.claim(request, tokens, Clock.now() + client.transport.timeout, this::checkActive);
         } catch (TenureException failure) {

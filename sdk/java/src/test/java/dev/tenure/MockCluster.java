@@ -31,6 +31,8 @@ final class MockCluster {
     final AtomicInteger open = new AtomicInteger();
     volatile long handshakeDelayMillis;
     volatile long renewalDelayMillis;
+    volatile long grantDelayMillis;
+    volatile boolean rejectsHedges;
     volatile boolean isOverloaded;
     volatile boolean hasNoRoute;
     /** The last segment of the path of each request. */
@@ -98,7 +100,13 @@ final class MockCluster {
     }
 
     private void respond(Socket socket, String kind, String address) throws IOException, InterruptedException {
-        Thread.sleep(kind.equals("renew") ? renewalDelayMillis : 0);
+        if (rejectsHedges && kind.equals("renew") && count("renew") > 1) {
+            String error = Json.write(Map.of("error", Map.of("status", "PERMISSION_DENIED", "message", "no")));
+            socket.getOutputStream().write(("HTTP/1.1 403 -\r\nContent-Length: " + error.length() + "\r\n\r\n" + error)
+                    .getBytes(StandardCharsets.UTF_8));
+            return;
+        }
+        Thread.sleep(kind.equals("renew") ? renewalDelayMillis : kind.equals("acquire") ? grantDelayMillis : 0);
         String body = hasNoRoute ? "" : Json.write(Map.of(
                 "header", Map.of(), "outcome", "RELEASED", "bookmark", "1", "overloaded", isOverloaded,
                 "granted", Map.of("lease", Map.of("token", "1")),

@@ -42,11 +42,37 @@ final class OverloadTests {
         equal(List.of(cluster.handshakes.get(), cluster.open.get()), List.of(2, 2));
     }
 
-    public static void anOverloadedClusterGetsNoHedgeAndNoStandby() throws Exception {
+    public static void aNodeThatReturnsWaitsForASlowGrant() throws Exception {
+        var cluster = new MockCluster(2, 6);
+        cluster.renewalDelayMillis = 60_000;
+        try (Heartbeat heartbeat = cluster.client.heartbeat("a").duration(Duration.ofSeconds(6)).start()) {
+            eventually(() -> heartbeat.status().state() == Heartbeat.State.BEATING);
+            int before = cluster.count("acquire");
+            cluster.grantDelayMillis = 2500;
+            eventually(() -> cluster.count("acquire") > before);
+            cluster.renewalDelayMillis = 0;
+            eventually(() -> heartbeat.status().state() == Heartbeat.State.BEATING);
+            equal(cluster.count("acquire"), before + 1);
+        }
+    }
+
+    public static void aRejectedHedgeDoesNotEndAClaim() throws Exception {
+        var cluster = new MockCluster(2, 10);
+        cluster.client.get("a");
+        cluster.rejectsHedges = true;
+        cluster.renewalDelayMillis = 3000;
+        Renewal.claim(cluster.client.lease("a").prepare(), List.of(1L), Clock.now() + 60 * Clock.SECOND, () -> {});
+        equal(cluster.count("renew") > 1, true);
+    }
+
+    public static void anOverloadedClusterGetsFewerRenewalsNoHedgeAndNoStandby() throws Exception {
         var cluster = new MockCluster(3, 10);
         cluster.isOverloaded = true;
+        cluster.renewalDelayMillis = 800;
         Lease lease = hold(cluster);
         Thread.sleep(11_000);
+        // The first renewal comes after 0.8 s, and each other one after at least 2 s.
+        equal(cluster.count("renew") <= 7, true);
         cluster.renewalDelayMillis = 6000;
         equal(lease.lost().get().getCause().getMessage().contains(Attempt.SILENT), true);
         equal(cluster.handshakes.get(), 1);

@@ -38,6 +38,10 @@ final class RenewalPolicyTests {
             equal(millis(RenewalPolicy.renewalDelay(nanos(each, "interval_ms"), nanos(each, "granted_ms"),
                     real(each, "jitter"), real(each, "random"))), each.get("delay_ms").value());
         }
+        for (Json each : cases("renewals.json", "postponements")) {
+            equal(RenewalPolicy.postponed(nanos(each, "due_ms"), nanos(each, "sent_ms"), nanos(each, "end_ms")),
+                    nanos(each, "then_ms"));
+        }
         for (Json each : cases("renewals.json", "rejoin_delays")) {
             long duration = nanos(each, "duration_ms");
             long delay = RenewalPolicy.rejoinDelay(duration, each.number("failures"), real(each, "random"));
