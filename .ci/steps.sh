@@ -384,7 +384,7 @@ simulate() { timeout 3000 tests/run tenure-sim --jobs "$(nproc)" "$@"; }
 # simulate_each_mode OFFSET runs 10 of the 20 seeds that belong to this commit.
 simulate_each_mode() {
     local mode first=$((TENURE_TEST_SEED * 20 + $1))
-    for mode in safety liveness patterns procedures deaths; do
+    for mode in safety liveness patterns procedures deaths overload; do
         simulate --mode "$mode" --seeds "$first..$((first + 10))"
     done
 }

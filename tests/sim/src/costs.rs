@@ -1,15 +1,15 @@
 //! Makes the requests and the handshakes of clients cost a replica's time.
 //!
 //! The simulation has no TLS. In its place, a client waits for one byte, which the replica sends at the price of a
-//! handshake. Handshakes are done in arrival order, on a thread that gets half of the CPU while requests wait. A real
-//! replica is kinder than that, so it is up to the clients to avoid a collapse.
+//! handshake. Handshakes are done in the order of a real replica, and get a quarter of the CPU while requests
+//! wait. A real replica was measured to give them from an eighth to a third when 2,000 nodes return.
 
 use std::{
     collections::VecDeque,
     io,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll, Wake, Waker, ready},
     time::Duration,
 };
 
@@ -20,14 +20,29 @@ use tokio::{
     time::timeout,
 };
 
+use crate::clock;
+
 /// The number of requests that cost as much as one handshake.
 const REQUESTS_PER_HANDSHAKE: u32 = 10;
+/// The wait after which a handshake goes behind newer ones, in nanoseconds.
+const FRESH: u64 = 1_000_000_000;
 
 /// The work that a replica has to do for its clients.
 #[derive(Clone, Debug)]
 pub(crate) struct Costs {
     request: Duration,
     work: Arc<Mutex<Work>>,
+    /// The connections that have received something.
+    readable: Arc<Mutex<Vec<Waker>>>,
+}
+
+/// Stands in for the waker of a connection, as an I/O driver does.
+struct Readable(Costs, Waker);
+
+impl Wake for Readable {
+    fn wake(self: Arc<Self>) {
+        self.0.readable.lock().push(self.1.clone());
+    }
 }
 
 #[derive(Debug, Default)]
@@ -37,12 +52,22 @@ struct Work {
     requests: Duration,
     /// The handshake under way, and the time that it still needs.
     handshake: Option<(oneshot::Sender<()>, Duration)>,
-    waiting: VecDeque<oneshot::Sender<()>>,
+    /// The handshakes that have not begun, with the times of their arrival.
+    waiting: VecDeque<(u64, oneshot::Sender<()>)>,
+}
+
+impl Work {
+    /// Takes the oldest handshake that is still fresh, or else the youngest.
+    fn next_handshake(&mut self) -> Option<oneshot::Sender<()>> {
+        let last = self.waiting.len().checked_sub(1)?;
+        let fresh = self.waiting.iter().position(|(arrived, _)| clock::now() < arrived + FRESH);
+        self.waiting.remove(fresh.unwrap_or(last)).map(|(_, done)| done)
+    }
 }
 
 impl Costs {
     pub(crate) fn new(request: Duration) -> Self {
-        Self { request, work: Arc::default() }
+        Self { request, work: Arc::default(), readable: Arc::default() }
     }
 
     /// Tells whether this run has costs at all.
@@ -59,13 +84,13 @@ impl Costs {
     pub(crate) fn pay(&self, time: Duration) {
         let work = &mut *self.work.lock();
         while work.handshake.is_none()
-            && let Some(next) = work.waiting.pop_front()
+            && let Some(next) = work.next_handshake()
         {
             let cost = self.request * REQUESTS_PER_HANDSHAKE * u32::from(work.is_charged);
             work.handshake = (!next.is_closed()).then_some((next, cost));
         }
-        let share = if work.handshake.is_some() && !work.requests.is_zero() { time / 2 } else { time };
-        work.requests = work.requests.saturating_sub(share);
+        let share = if work.requests.is_zero() { time } else { time / 4 };
+        work.requests = work.requests.saturating_sub(if work.handshake.is_some() { time - share } else { time });
         work.handshake.iter_mut().for_each(|(_, left)| *left = left.saturating_sub(share));
         if let Some((done, _)) = work.handshake.take_if(|(_, left)| left.is_zero()) {
             // The client may have left meanwhile.
@@ -78,6 +103,12 @@ impl Costs {
         self.work.lock().requests.is_zero()
     }
 
+    /// Wakes the connections that have received something. Woken from within their runtime, they queue up with its other
+    /// tasks, where the replica measures its delay.
+    pub(crate) fn wake_readable(&self) {
+        std::mem::take(&mut *self.readable.lock()).into_iter().for_each(Waker::wake);
+    }
+
     fn charge(&self) {
         let work = &mut *self.work.lock();
         work.requests += self.request * u32::from(work.is_charged);
@@ -85,7 +116,7 @@ impl Costs {
 
     fn queue_handshake(&self) -> oneshot::Receiver<()> {
         let (sender, done) = oneshot::channel();
-        self.work.lock().waiting.push_back(sender);
+        self.work.lock().waiting.push_back((clock::now(), sender));
         done
     }
 }
@@ -129,7 +160,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Charged<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_open(cx))?;
         let before = buf.filled().len();
-        let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
+        let readable = self.costs.apply().then(|| Arc::new(Readable(self.costs.clone(), cx.waker().clone())).into());
+        let mut cx = Context::from_waker(readable.as_ref().unwrap_or(cx.waker()));
+        let polled = Pin::new(&mut self.stream).poll_read(&mut cx, buf);
         let has_read = buf.filled().len() > before;
         if has_read && !self.has_read {
             self.costs.charge();

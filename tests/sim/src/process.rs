@@ -151,6 +151,9 @@ impl Process {
     fn run_with_clients(&mut self, now: Duration, costs: &Costs, time: Duration) {
         if let Some(clients) = &mut self.clients {
             costs.pay(time);
+            if costs.are_paid() {
+                clients.runtime.block_on(async { costs.wake_readable() });
+            }
             (0..CLIENT_SLICES).take_while(|_| costs.are_paid()).for_each(|_| clients.run_slice(now));
         }
         self.run_until_idle(now);
