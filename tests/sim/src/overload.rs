@@ -19,7 +19,7 @@ const DURATION: Duration = Duration::from_secs(10);
 /// The longest stall that must cost no lease. Each has 7 s to spare.
 const HARMLESS_STALL: Duration = Duration::from_secs(3);
 /// The time in which all nodes must beat, and the time for which they must then go on.
-const RECOVERY: Duration = Duration::from_secs(30);
+const RECOVERY: Duration = Duration::from_secs(20);
 const PROOF: Duration = DURATION;
 
 const LOST: &str = "overload that cost leases";
