@@ -72,6 +72,8 @@ enum Transition<'h> {
     ReleaseRequest { holder: &'h str, request: &'h str },
     /// A delete by force removed the lease, whatever hold there was.
     Delete,
+    /// A delete without force removed the lease, which was free or revoked.
+    PlainDelete,
 }
 
 /// The operations of one lease that the search must explain.
@@ -82,6 +84,8 @@ pub struct Problem<'a, 'h> {
     earliest_ends: HashMap<u64, u64>,
     /// The holder and the request id of each token whose grant was answered.
     requests: HashMap<u64, (&'h str, &'h str)>,
+    /// The holds that were revoked, each with the first send of a call that can have done it.
+    revoked: HashMap<u64, u64>,
 }
 
 impl<'a, 'h> Problem<'a, 'h> {
@@ -129,7 +133,15 @@ impl<'a, 'h> Problem<'a, 'h> {
             }
             _ => None,
         });
-        Some(Self { ops: transitions, earliest_ends, requests: requests.collect() })
+        let holds = history.holds.get(lease).into_iter().flatten();
+        let first_call = |held: u64| {
+            let is_for_it =
+                |op: &Op<'_>| matches!(op.invoke.call, Call::Revoke { token, .. } if token == held || token == 0);
+            Some((held, ops.iter().filter(|op| is_for_it(op)).map(|op| op.sent).min()?))
+        };
+        let revoked = holds.filter(|(_, hold)| hold.revoked_before.is_some());
+        let revoked = revoked.filter_map(|(token, _)| first_call(*token)).collect();
+        Some(Self { ops: transitions, earliest_ends, requests: requests.collect(), revoked })
     }
 
     /// Returns the number of operations, those with an unknown outcome included.
@@ -246,8 +258,14 @@ impl<'a, 'h> Problem<'a, 'h> {
                 }
                 _ => Some(model),
             },
-            Transition::Nobody if matches!(current, Current::Deleted(_)) => Some(model),
-            Transition::Nobody => free.then_some(Model { current: Current::Nobody, largest }),
+            Transition::PlainDelete
+                if let Current::Token(now) = current
+                    && self.revoked.get(&now).is_some_and(|sent| *sent <= op.answered) =>
+            {
+                becomes(Current::Deleted(now), now)
+            }
+            Transition::Nobody | Transition::PlainDelete if matches!(current, Current::Deleted(_)) => Some(model),
+            Transition::Nobody | Transition::PlainDelete => free.then_some(Model { current: Current::Nobody, largest }),
             Transition::Release { token } => match current {
                 Current::Token(now) | Current::Deleted(now) if now == token => becomes(Current::Nobody, token),
                 Current::Unseen(_) if token > largest => becomes(Current::Nobody, token),
@@ -346,7 +364,8 @@ fn transition<'h>(op: &Op<'h>) -> Option<Transition<'h>> {
         }
         (Call::Delete { force: true, .. }, Some(Outcome::Deleted { .. })) => Some(Transition::Delete),
         (Call::Delete { force: true, .. }, _) if unknown => Some(Transition::Delete),
-        (Call::Delete { force: false, .. }, Some(Outcome::Deleted { .. })) => Some(Transition::Nobody),
+        (Call::Delete { force: false, .. }, Some(Outcome::Deleted { .. })) => Some(Transition::PlainDelete),
+        (Call::Delete { force: false, .. }, _) if unknown => Some(Transition::PlainDelete),
         _ => None,
     }
 }

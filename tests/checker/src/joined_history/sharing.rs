@@ -84,6 +84,11 @@ impl<'h> Sharing<'h> {
         self.recorded_terms(lease, holder).unwrap_or_default()
     }
 
+    /// Returns the holder names that have terms for a lease.
+    pub fn holders(&self, lease: &str) -> impl Iterator<Item = &'h str> {
+        self.terms.keys().filter(move |(its, _)| *its == lease).map(|(_, holder)| *holder)
+    }
+
     /// Tells whether a holder has joined the lease as a worker. Its request keeps its place, and may have many grants.
     #[must_use]
     pub fn is_worker(&self, lease: &str, holder: &str) -> bool {

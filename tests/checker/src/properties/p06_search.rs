@@ -82,6 +82,20 @@ mod tests {
     }
 
     #[test]
+    fn only_a_revoked_hold_is_deleted_without_force_and_it_keeps_others_out() {
+        let deleted = |revoked_at| {
+            let call = Call::Delete { lease: LEASE.into(), force: false };
+            let mut history = HistoryBuilder::default();
+            history.granted(0, 5, "a", 1).revoked(revoked_at, revoked_at + 5, 1, false);
+            history.op(50, 60, "operator", call, Outcome::Deleted { lease: state("a", 1), revision: 0 });
+            history
+        };
+        deleted(20).got(70, 71, None, 0).passes("P6.search");
+        deleted(20).granted(70, 75, "b", 2).fails("P6.search");
+        deleted(80).fails("P6.search");
+    }
+
+    #[test]
     fn repeated_request_may_be_answered_as_ended_after_a_release() {
         let over = || Outcome::Ended { token: 1, reason: EndReason::Released };
         let mut history = HistoryBuilder::default();

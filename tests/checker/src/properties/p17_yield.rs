@@ -102,7 +102,15 @@ fn agreed_yields(history: &JoinedHistory<'_>) -> HashSet<u64> {
         for change in step.changes.iter().map(|committed| &committed.change) {
             let waited = |place: &Place| step.queue.clock_ms.saturating_sub(place.since_ms.unwrap_or(0));
             let mut queued = step.before.iter().chain(&step.queue.waiters);
-            if queued.any(|place| may_preempt(history, change, &place.holder, waited(place))) {
+            // A waiter that joins in the entry that deletes the lease is in no queue.
+            let is_unseen = step.queue.has_new_place
+                && step
+                    .changes
+                    .iter()
+                    .any(|it| it.change.kind == ChangeKind::Deleted && it.change.revision > change.revision);
+            if queued.any(|place| may_preempt(history, change, &place.holder, waited(place)))
+                || (is_unseen && history.sharing.holders(&change.lease).any(|it| may_preempt(history, change, it, 0)))
+            {
                 agreed.insert(change.revision);
             }
         }
@@ -189,7 +197,7 @@ fn check_final(history: &JoinedHistory<'_>, findings: &mut Findings) {
 #[cfg(test)]
 mod tests {
     use crate::{
-        history::{Call, Change, ChangeKind, Committed, EndReason, HistoryEvent, Meta, Outcome, Terms},
+        history::{Call, Change, ChangeKind, Committed, EndReason, HistoryEvent, Meta, Outcome, Queue, Terms},
         history_builder::{HistoryBuilder, LEASE, change, ended, place, worker},
     };
 
@@ -263,6 +271,23 @@ mod tests {
         };
         preempted(0).passes("P17");
         preempted(1).fails("P17");
+    }
+
+    #[test]
+    fn waiter_that_joins_in_the_entry_of_a_delete_may_have_preempted() {
+        let preempted = |after, has_new_place| {
+            let mut history = asked(1000);
+            history.terms("a", Terms { drain_ms: Some(200), ..Terms::default() });
+            history.terms("b", Terms { priority: 1, preempt_after_ms: Some(after), ..Terms::default() });
+            history.stamped(100, 100, ended(ChangeKind::Deleted, 4, "", 1, "a", EndReason::Revoked));
+            let queue =
+                Queue { lease: LEASE.into(), after: 1, upto: 4, clock_ms: 100, has_new_place, ..Queue::default() };
+            history.at(100, HistoryEvent::Queue(queue));
+            history
+        };
+        preempted(0, true).passes("P17");
+        preempted(0, false).fails("P17");
+        preempted(1, true).fails("P17");
     }
 
     #[test]
