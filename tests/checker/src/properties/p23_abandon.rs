@@ -66,7 +66,9 @@ fn holds_nothing(history: &JoinedHistory<'_>, findings: &mut Findings, op: &Op<'
     if !must_be_over {
         return;
     }
-    for token in tokens {
+    let joined = place_of_worker(history, op, request);
+    // The shards that a worker has received before it last joined run out too.
+    for token in tokens.iter().filter(|token| joined.is_none_or(|place| **token > place)) {
         let Some((_, grant)) = history.witness.change(*token) else { continue };
         let lease = grant.change.lease.as_str();
         if !history.witness.covers_until(lease, op.answered) {
@@ -82,12 +84,20 @@ fn holds_nothing(history: &JoinedHistory<'_>, findings: &mut Findings, op: &Op<'
     }
 }
 
+/// Returns the oldest place that a worker of this name had when the call was sent.
+fn place_of_worker(history: &JoinedHistory<'_>, op: &Op<'_>, request: &RequestName) -> Option<u64> {
+    let (_, queue) =
+        history.sharing.queues.iter().rfind(|(at, queue)| *at <= op.sent && queue.lease == request.lease)?;
+    let places = queue.waiters.iter().filter(|place| place.holder == request.holder).map(|place| place.waiter);
+    places.min().filter(|_| history.sharing.is_worker(&request.lease, &request.holder))
+}
+
 #[cfg(test)]
 mod tests {
     use crate::{
         History,
         history::{Belief, Call, ChangeKind, EndReason, HistoryEvent, Outcome, ReleaseOutcome, RequestName},
-        history_builder::{HistoryBuilder, LEASE, MS, change, ended, of_sublease, state, worker},
+        history_builder::{HistoryBuilder, LEASE, MS, change, ended, of_sublease, place, state, worker},
         judge,
     };
 
@@ -276,5 +286,7 @@ mod tests {
         assert_eq!(abandoned().shard_expires(115, 5, 1, 4).violated(), NONE);
         assert_eq!(abandoned().shard_expires(115, 5, 1, 4).shard_expires(115, 6, 0, 2).violated(), ["P3", "P9"]);
         assert_eq!(abandoned().violated(), ["P23"]);
+        let has_p23 = |at| abandoned().queue(30, at - 1, at, &[place(at, "a")]).violated().contains(&"P23");
+        assert!(has_p23(3) && !has_p23(5), "only a shard from before the last join may run out");
     }
 }
