@@ -44,14 +44,15 @@ func TestAHolderIsToldWhenAnotherGoroutineReleases(t *testing.T) {
 func TestADeadlineThatEndsFirstStaysTheErrorAndTheCauseIsLogged(t *testing.T) {
 	needReplicas(t)
 	var log strings.Builder
-	plain := strings.ReplaceAll(os.Getenv("TEST_SECURE_URLS"), "https", "http")
-	client := must(New(Config{
-		URLs:   []string{plain, os.Getenv("TEST_SILENT_URL")},
-		Logger: slog.New(slog.NewTextHandler(&log, nil)),
-	}))
+	plain := strings.Split(strings.ReplaceAll(os.Getenv("TEST_SECURE_URLS"), "https", "http"), ",")
+	// The silent endpoint takes the rest of the deadline, so the call must meet a wrong port before it.
+	urls := append(plain, os.Getenv("TEST_SILENT_URL"))
+	client := beginAt(must(New(Config{URLs: urls, Logger: slog.New(slog.NewTextHandler(&log, nil))})), urls...)
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	equal(t, failure(client.Get(ctx, "a")), context.DeadlineExceeded)
-	equal(t, strings.Contains(log.String(), needsTLS), true)
+	if !strings.Contains(log.String(), needsTLS) {
+		t.Fatalf("the log does not name the cause: %s", &log)
+	}
 }

@@ -47,11 +47,11 @@ func connect(t *testing.T, urls ...string) *Client {
 	return beginAt(client, urls...)
 }
 
-// beginAt makes the first of the URLs the first to be tried, whatever the client's random order.
+// beginAt makes the first of the URLs the first to be tried, and the home, whatever the client's random order.
 func beginAt(client *Client, urls ...string) *Client {
 	for _, e := range client.transport.list() {
 		if len(urls) > 0 && e.url == urls[0] {
-			client.transport.reorder(func() { client.transport.inUse = e })
+			client.transport.reorder(func() { client.transport.inUse, e.rank = e, 0 })
 		}
 	}
 	return client

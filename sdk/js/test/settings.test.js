@@ -30,7 +30,11 @@ function saved(t, content) {
 /** Runs a program that has a `client` until it ends by itself, and returns what it has printed. */
 async function program(text, firstUrls = []) {
   const options = JSON.stringify({ urls: [...firstUrls, ...urls], caFile, tokenFile, timeoutMs: 30_000 });
-  const source = `import { Client } from '../index.js'; const client = new Client(${options}); ${text}`;
+  const source = `
+    import { Client } from '../index.js';
+    import { inGivenOrder } from './support.js';
+    const client = inGivenOrder(() => new Client(${options}));
+    ${text}`;
   const settings = { cwd: new URL('.', import.meta.url), timeout: 60_000 };
   return (await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', source], settings)).stdout;
 }

@@ -15,8 +15,8 @@ final class Endpoint {
 
     final Url url;
     final Addresses addresses;
-    /** The place in the random order of this client. */
-    final long rank = ThreadLocalRandom.current().nextLong();
+    /** The place in the random order of this client. Only tests change it. */
+    long rank = ThreadLocalRandom.current().nextLong();
     private final Transport transport;
 
     Endpoint(Transport transport, Url url) {

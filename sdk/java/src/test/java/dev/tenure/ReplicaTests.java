@@ -233,9 +233,10 @@ final class ReplicaTests {
     static Client connect(String... urls) {
         Client client = Client.builder().urls(urls).timeout(Duration.ofSeconds(30)).build();
         Runner.CLEANUPS.push(client::close);
-        // Tests aim their faults at the first URL, whatever the client's random order.
+        // Tests aim their faults at the first URL, so the client must begin there and choose it as its home.
         client.transport.endpoints().stream().filter(endpoint -> endpoint.url.toString().equals(urls[0]))
-                .forEach(client.transport.order::moveTo);
+                .forEach(endpoint -> endpoint.rank = Long.MIN_VALUE);
+        client.transport.order.moveTo(null);
         return client;
     }
 
