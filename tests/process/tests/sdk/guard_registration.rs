@@ -23,6 +23,8 @@ use crate::leases::client;
 /// A duration that no test outlasts, so that no `drop` comes from an expiry.
 const LONG: Duration = Duration::from_secs(300);
 const SHORT: Duration = Duration::from_secs(2);
+/// An interval between renewals at which a holder soon learns of a loss.
+const OFTEN: Duration = Duration::from_millis(20);
 
 fn builder(cluster: &Cluster, guard: &MockGuard) -> ClientBuilder {
     Client::builder().endpoints(cluster.endpoints().split(',')).guard_socket(guard.path())
@@ -47,7 +49,7 @@ async fn becomes_guarded(election: &LeaderElection, guarded: bool) -> anyhow::Re
 async fn lines_name_the_socket_and_the_request_that_the_cluster_has() -> anyhow::Result<()> {
     let (cluster, guard, client) = start("sdk-guard-lines").await?;
     ensure!(guard.connections() == 0);
-    let lease = client.lease("job").holder("me").duration(LONG).acquire().await?;
+    let lease = client.lease("job").holder("me").duration(LONG).renew_every(OFTEN).acquire().await?;
     let lines = guard.lines(2).await?;
     let process = &lines[0].parse::<Value>()?["process"];
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
@@ -61,7 +63,8 @@ async fn lines_name_the_socket_and_the_request_that_the_cluster_has() -> anyhow:
     let release =
         v1::ReleaseRequest { name: "job".into(), holder: "me".into(), request_id: id.clone(), ..Default::default() };
     ensure!(client.raw().release(release).await?.outcome() == v1::release_response::Outcome::Released);
-    lease.release().await?;
+    // Whether a release of the handle would succeed depends on how soon it follows the one above.
+    soon(lease.lost()).await?;
     ensure!(guard.lines(3).await?[2] == format!(r#"{{"drop":"{id}"}}"#));
     cluster.passed()
 }
@@ -139,7 +142,7 @@ async fn denial_cancellation_errors_and_loss_leave_nothing_registered() -> anyho
     guarded.settled().await;
     ensure!(lease("bad name").shard_group(2).await.is_err());
     guarded.settled().await;
-    let revoked = lease("revoked").renew_every(Duration::from_millis(20)).acquire().await?;
+    let revoked = lease("revoked").renew_every(OFTEN).acquire().await?;
     guarded.revoke("revoked").await?;
     soon(revoked.lost()).await?;
     revoked.release().await?;
