@@ -150,7 +150,8 @@ impl Replica {
         if self.running() { self.signal(Signal::KILL) } else { Ok(()) }
     }
 
-    fn freeze(&self) -> anyhow::Result<()> {
+    /// Stops the process, and returns once none of its threads runs.
+    pub fn freeze(&self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)?;
         let begun = clock::now();
         while !self.stands_still()? {

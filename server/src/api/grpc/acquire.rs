@@ -37,7 +37,7 @@ use crate::{
     base::clock::Readings,
     replica::{
         waiting::{QueueTicket, RequestName, Turn, Turns, WaiterUpdates},
-        write::SubmitError,
+        write::{OpenCall, SubmitError},
     },
     storage::wire::{outcome::shards_mismatch_from_wire, public::lease_to_wire},
 };
@@ -234,25 +234,29 @@ impl AcquireCall {
 
 /// An acquire command that has been submitted and that survives the cancellation of its call.
 ///
-/// If the call is dropped first, a background task waits for the outcome and releases what was obtained. If the outcome
-/// stays unknown, a client that chose the request id can repeat the request; a request whose id was minted here is
-/// barred, or its grant released.
+/// If the call is dropped first, a command that still waits at this replica is dropped too. For any other, a background
+/// task waits for the outcome and releases what was obtained. If the outcome stays unknown, a client that chose the
+/// request id can repeat the request; a request whose id was minted here is barred, or its grant released.
 struct CancelSafeSubmit {
     outcome: Option<BoxFuture<'static, Result<Outcome, NoOutcome>>>,
     cleanup: Cleanup,
     /// Holder and request id, if the id was minted here, so that only this call could repeat the request.
     unrepeatable: Option<(String, String)>,
+    _call: OpenCall,
 }
 
 impl CancelSafeSubmit {
     fn new(cleanup: &Cleanup, acquire: &peer::Acquire, minted: bool, timeout: Duration) -> Self {
-        let (service, by, command) =
+        let (service, mut by, command) =
             (cleanup.service.clone(), cleanup.by.clone(), CommandKind::Acquire(acquire.clone()));
+        let call = OpenCall::default();
+        by.router = by.router.during(&call);
         let unrepeatable = minted.then(|| (acquire.holder.clone(), acquire.request_id.clone()));
         Self {
             outcome: Some(Box::pin(async move { service.change(&by, command.into(), timeout).await })),
             cleanup: cleanup.clone(),
             unrepeatable,
+            _call: call,
         }
     }
 }

@@ -101,6 +101,7 @@ pub(crate) fn submit(error: &SubmitError) -> Status {
         SubmitError::Unknown => {
             OUTCOME_UNKNOWN.status("it is not known whether this was applied: the Raft leader did not respond in time")
         }
+        SubmitError::Cancelled => NO_RAFT_LEADER.status(format!("not applied: {error}")),
         SubmitError::Stopping => shutting_down(),
         SubmitError::Removed => removed(),
         SubmitError::TooNew { .. } => CLUSTER_VERSION_TOO_OLD.status(format!("not applied: {error}")),
@@ -382,6 +383,7 @@ mod tests {
             (submit(&SubmitError::Overloaded), OVERLOADED),
             (submit(&SubmitError::NoLeader(wait)), NO_RAFT_LEADER),
             (submit(&SubmitError::Unknown), OUTCOME_UNKNOWN),
+            (submit(&SubmitError::Cancelled), NO_RAFT_LEADER),
             (submit(&SubmitError::Stopping), SHUTTING_DOWN),
             (submit(&SubmitError::Removed), REMOVED_FROM_CLUSTER),
             (read(&ReadError::NoLeader(wait)), NO_RAFT_LEADER),

@@ -253,7 +253,9 @@ fn result_to_wire(id: u64, result: SubmitResult) -> JobResult {
     let error = |error: job_result::Error| job_result::Result::Error(error.into());
     let result = match result {
         Ok(outcome) => job_result::Result::Outcome(outcome),
-        Err(SubmitFailure::NotLeader | SubmitFailure::Stopped) => error(job_result::Error::NotLeader),
+        Err(SubmitFailure::NotLeader | SubmitFailure::Stopped | SubmitFailure::Unwanted) => {
+            error(job_result::Error::NotLeader)
+        }
         Err(SubmitFailure::Overloaded) => error(job_result::Error::Overloaded),
         Err(SubmitFailure::Unknown) => error(job_result::Error::OutcomeUnknown),
         Err(SubmitFailure::Invalid(violations)) => {

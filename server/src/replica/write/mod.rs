@@ -26,7 +26,12 @@ mod tests;
 mod timeout;
 mod version;
 
-use std::{collections::HashMap, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    pin::pin,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -72,7 +77,13 @@ pub(crate) struct Router {
     span: Option<Span>,
     /// True if the commands may wait a moment for others, to share their entry.
     is_routine: bool,
+    /// The call from which the commands come, if they can outlive it.
+    call: Option<Weak<()>>,
 }
+
+/// Exists while a call waits for the outcome of its command. See [`Router::during`].
+#[derive(Default)]
+pub(crate) struct OpenCall(Arc<()>);
 
 /// The sender of commands: its authenticated name, and its quotas. The default is a sender that nobody authenticated.
 #[derive(Clone, Debug, Default)]
@@ -119,6 +130,9 @@ pub(crate) enum SubmitError {
     /// The command may or may not have been applied.
     #[error("the outcome is not known")]
     Unknown,
+    /// The command was not applied, because its call ended while it waited to be sent.
+    #[error("the call ended before it reached the Raft leader")]
+    Cancelled,
     /// The command was not applied, because this replica is shutting down.
     #[error("this replica is shutting down")]
     Stopping,
@@ -155,13 +169,14 @@ impl Router {
             sender: Sender::default(),
             span: None,
             is_routine: false,
+            call: None,
         }
     }
 
     /// Returns the same router for the commands of one sender. They use the share of `source` in the queues, and no
     /// other.
     pub(crate) fn for_sender(&self, source: SourceKey, sender: Sender) -> Self {
-        Self { shared: Arc::clone(&self.shared), source, sender, span: None, is_routine: false }
+        Self { shared: Arc::clone(&self.shared), source, sender, span: None, is_routine: false, call: None }
     }
 
     /// Returns the same router, whose commands name another sender.
@@ -179,6 +194,12 @@ impl Router {
     /// Returns the same router for renewals that may be routine.
     pub(crate) fn routine(self, is_routine: bool) -> Self {
         Self { is_routine, ..self }
+    }
+
+    /// Returns the same router for commands that outlive their call, to clean up after it. Once `call` is dropped,
+    /// a command is sent only to learn the outcome of an attempt in doubt, and a reclaim is not sent at all.
+    pub(crate) fn during(self, call: &OpenCall) -> Self {
+        Self { call: Some(Arc::downgrade(&call.0)), ..self }
     }
 
     /// Carries commands to other raft leaders until `stopping` is cancelled. Must be spawned once.
@@ -257,6 +278,10 @@ impl Shared {
             let (mut reply, result) = Reply::to_call();
             reply.span.clone_from(&router.span);
             reply.is_routine = std::mem::take(&mut is_routine);
+            // The client may have made a newer call, whose grant a late reclaim would take away.
+            if !doubt || matches!(&command.kind, Some(peer::command::Kind::Acquire(acquire)) if acquire.reclaim) {
+                reply.wanted_by.clone_from(&router.call);
+            }
             match raft_leader {
                 Some(id) if id == self.consensus.node_id() => {
                     self.proposer.enqueue(Arc::clone(&command), source, reply)
@@ -280,9 +305,12 @@ impl Shared {
                 SubmitFailure::Invalid(_) if doubt => return Err(SubmitError::Unknown),
                 SubmitFailure::Invalid(violations) => return Err(SubmitError::Invalid(violations)),
                 // The failure of this attempt says nothing about an earlier one.
-                SubmitFailure::Overloaded | SubmitFailure::Stopped if doubt => return Err(SubmitError::Unknown),
+                SubmitFailure::Overloaded | SubmitFailure::Stopped | SubmitFailure::Unwanted if doubt => {
+                    return Err(SubmitError::Unknown);
+                }
                 SubmitFailure::Overloaded => return Err(SubmitError::Overloaded),
                 SubmitFailure::Stopped => return Err(SubmitError::Stopping),
+                SubmitFailure::Unwanted => return Err(SubmitError::Cancelled),
             }
             *in_doubt = doubt;
             let delay = backoff.next_jittered_delay(&mut *self.rng.lock());

@@ -312,7 +312,9 @@ impl Batch {
         while self.jobs.len() < commands {
             let Some(job) = queue.pop_if(|job| self.jobs.is_empty() || self.bytes + job.size <= bytes) else { return };
             // Dropping abandoned commands saves work for a raft leader that is behind.
-            if !job.reply.is_unwanted() {
+            if job.reply.is_unwanted() {
+                job.reply.send(Err(SubmitFailure::Unwanted));
+            } else {
                 self.bytes += job.size;
                 self.jobs.push(job);
             }

@@ -1,5 +1,7 @@
 //! The way of a command's result back to its sender.
 
+use std::sync::Weak;
+
 use tenure_proto::peer::v1::Outcome;
 use tokio::{
     runtime::Handle,
@@ -20,6 +22,8 @@ pub(super) enum SubmitFailure {
     Unknown,
     /// The command was not applied, because this replica is shutting down.
     Stopped,
+    /// The command was not applied and never will be, because nobody wants it any more.
+    Unwanted,
     /// The command was not applied and never will be, because it breaks rules.
     Invalid(Vec<Violation>),
 }
@@ -34,6 +38,8 @@ pub(super) struct Reply {
     pub(super) span: Option<Span>,
     /// True if the reply may come a moment later, so that the command can share the entry of others.
     pub(super) is_routine: bool,
+    /// The call with whose end the command becomes unwanted, although its receiver goes on.
+    pub(super) wanted_by: Option<Weak<()>>,
 }
 
 #[derive(Debug)]
@@ -48,13 +54,13 @@ impl Reply {
     /// Creates a reply for a call at this replica.
     pub(super) fn to_call() -> (Self, oneshot::Receiver<SubmitResult>) {
         let (tx, rx) = oneshot::channel();
-        (Self { sender: Some(ReplySender::Call(tx)), span: None, is_routine: false }, rx)
+        (Self { sender: Some(ReplySender::Call(tx)), span: None, is_routine: false, wanted_by: None }, rx)
     }
 
     /// Creates a reply for one command of a stream. The channel needs no bound of its own, because it holds no more
     /// than the queue admits.
     pub(super) fn to_stream(id: u64, tx: mpsc::UnboundedSender<(u64, SubmitResult)>) -> Self {
-        Self { sender: Some(ReplySender::Stream { id, tx }), span: None, is_routine: false }
+        Self { sender: Some(ReplySender::Stream { id, tx }), span: None, is_routine: false, wanted_by: None }
     }
 
     pub(super) fn send(mut self, result: SubmitResult) {
@@ -66,8 +72,11 @@ impl Reply {
         matches!(self.sender, Some(ReplySender::Call(_)))
     }
 
-    /// Tells whether the receiver is gone.
+    /// Tells whether the receiver or its call is gone.
     pub(super) fn is_unwanted(&self) -> bool {
+        if self.wanted_by.as_ref().is_some_and(|call| call.strong_count() == 0) {
+            return true;
+        }
         match &self.sender {
             Some(ReplySender::Call(tx)) => tx.is_closed(),
             Some(ReplySender::Stream { tx, .. }) => tx.is_closed(),

@@ -1,5 +1,6 @@
 //! Clusters of real `tenured` processes, driven through their ports.
 
+mod abandoned_calls;
 mod any_replica;
 mod back_pressure;
 mod bad_input;
