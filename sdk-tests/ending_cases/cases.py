@@ -103,6 +103,7 @@ def cut_off(cell: Cell, _: Outage) -> None:
 
 def no_quorum(cell: Cell, outage: Outage) -> None:
     outage.endure()
+    cell.await_return()
     why = reported(cell, "NO_QUORUM", "could not renew")
     if why:
         successor = cell.name if cell.mode == "heartbeat" else "leader"

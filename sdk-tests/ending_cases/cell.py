@@ -24,6 +24,10 @@ POLL_INTERVAL = 0.5
 SETTLING_TIME = 3
 
 
+def _is_renewed(lease: Json) -> bool:
+    return bool(lease["state"] == "HELD" and lease["renewTime"] != lease["acquireTime"])
+
+
 class Cell:
     """The stack ends the cell's processes and relays."""
 
@@ -63,13 +67,22 @@ class Cell:
         def is_renewed() -> bool:
             lease = self._lease()
             self.token = lease["token"]
-            return bool(lease["state"] == "HELD" and lease["renewTime"] != lease["acquireTime"])
+            return _is_renewed(lease)
 
         until(is_renewed, "the lease is renewed", PATIENCE, POLL_INTERVAL)
 
     def await_successor(self) -> None:
         """Waits for the next grant."""
         until(lambda: self._lease()["token"] != self.token, "the lease is granted again", PATIENCE, POLL_INTERVAL)
+
+    def await_return(self) -> None:
+        """Waits until the holder renews a later grant. The first one can go to a call that has just timed out."""
+
+        def is_back() -> bool:
+            lease = self._lease()
+            return lease["token"] != self.token and _is_renewed(lease)
+
+        until(is_back, "a later grant is renewed", PATIENCE, POLL_INTERVAL)
 
     def pause(self, seconds: float) -> float:
         """Stops the holder's process, and returns for how long."""

@@ -47,8 +47,12 @@ def campaign() -> str:
     """Returns a token, or nothing after SIGTERM."""
     request: dict[str, object] = {"holder": HOLDER, "duration": f"{DURATION:g}s", "requestId": os.urandom(16).hex()}
     while not shutdown.is_set():
-        if granted := post(f"{LEASE}/acquire", request).get("granted"):
+        response = post(f"{LEASE}/acquire", request)
+        if granted := response.get("granted"):
             return str(granted["lease"]["token"])
+        # The replica has released a grant that came after the timeout.
+        if "ended" in response:
+            request["requestId"] = os.urandom(16).hex()
         shutdown.wait(RENEW_EVERY)
     return ""
 

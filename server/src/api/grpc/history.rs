@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use tenure_lease::{EndReason, LeaseKey, LeaseTable, Scope, UnixMillis};
+use tenure_lease::{LeaseKey, LeaseTable, Scope, UnixMillis};
 use tenure_proto::v1;
 use tonic::{Request, Status};
 
@@ -25,8 +25,6 @@ use crate::{
 const RECENT_HOLDS: usize = 8;
 /// The greatest number of holds that one call examines in a time range.
 const MAX_EXAMINED: usize = 20_000;
-/// The time within which a candidate that is shutting down returns a grant from the queue.
-const UNUSED_GRANT_MS: u64 = 250;
 const MAX_GROUPS: usize = 10;
 /// The difference between the wall clocks of two Raft leaders that a search by time allows for.
 const CLOCK_SKEW_MS: u64 = 10_000;
@@ -72,19 +70,9 @@ impl KnownHolds {
         self.holds.iter().map(convert).collect()
     }
 
-    /// Leaves out the candidates that were elected while they shut down, and gave the lease straight back. They never
-    /// led, and would hide why the leader before them stopped.
     fn omit_unused_grants(&mut self) {
-        if self.usage != LeaseUse::Election {
-            return;
-        }
-        let handovers = Vec::from_iter(self.holds.iter().map(|known| known.hold.end_revision));
-        self.holds.retain(|RecordedHold { hold, ending, .. }| {
-            let is_brief = hold.end_time.is_some_and(|end| end.0.saturating_sub(hold.acquire_time.0) < UNUSED_GRANT_MS);
-            let is_unexplained = ending.as_ref().is_some_and(|ending| ending.report.is_none());
-            let is_released = hold.end_reason == Some(EndReason::Released);
-            !(is_brief && is_unexplained && is_released && handovers.contains(&hold.token))
-        });
+        let unused = why::unused_grants(&Vec::from_iter(self.holds.iter().map(RecordedHold::to_wire)), self.usage);
+        self.holds.retain(|hold| !unused.contains(&hold.token()));
     }
 }
 

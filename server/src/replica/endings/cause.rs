@@ -97,7 +97,7 @@ impl Period<'_> {
     }
 
     /// A script that acquires a lock and releases it later need not renew at all, so its silence means nothing.
-    fn was_renewed(self) -> bool {
+    pub(crate) fn was_renewed(self) -> bool {
         timestamp_ms(self.ending.last_renew_time).is_some_and(|at_ms| at_ms > self.acquire_ms)
     }
 

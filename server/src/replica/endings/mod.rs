@@ -20,6 +20,7 @@ use tenure_lease::{
 };
 use tenure_proto::v1;
 
+pub(crate) use self::timeline::BACKLOG_MS;
 use self::{log::EndingLog, stats::Stats, timeline::Timeline};
 use crate::storage::wire::{
     format::WITH_REPORTS,

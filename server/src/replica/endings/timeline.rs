@@ -12,8 +12,8 @@ use crate::storage::wire::public::{duration_to_wire, timestamp_to_wire};
 
 /// The longest gap between two entries that is not an outage.
 const MAX_NORMAL_GAP_MS: u64 = 1_000;
-/// The time after an outage in which renewals that were sent during it may still be committed.
-const BACKLOG_MS: u64 = 2_000;
+/// The time after an outage in which requests that were sent during it may still be committed.
+pub(crate) const BACKLOG_MS: u64 = 2_000;
 const MAX_GAPS: usize = 256;
 
 #[derive(Clone, Copy, Debug)]

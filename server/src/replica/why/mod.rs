@@ -4,12 +4,16 @@ mod explanation;
 #[cfg(test)]
 mod tests;
 pub(crate) mod together;
+mod unused;
 mod words;
 
 use tenure_lease::UnixMillis;
 use tenure_proto::v1;
 
-pub(crate) use self::explanation::{Awaited, Question, explain, explain_wait};
+pub(crate) use self::{
+    explanation::{Awaited, Question, explain, explain_wait},
+    unused::unused_grants,
+};
 use crate::{
     replica::endings::cause::Period,
     storage::wire::public::{duration_ms, duration_to_wire, timestamp_ms},

@@ -159,6 +159,60 @@ fn a_leader_that_stays_silent_after_an_outage_is_not_excused_by_it() {
     assert!(explanation.inferred.contains("or whether it gave up because the cluster had no quorum for 25 s"));
 }
 
+/// Returns a term with the token 1 that an outage has ended, and a grant after it that was never renewed.
+fn after_outage(granted: u64, reason: EndReason, end: u64) -> [v1::Hold; 2] {
+    let lost =
+        term(EndReason::Reclaimed, granted, |it| (it.report, it.outage) = (report(Reported::NoResponse, ""), outage()));
+    let next = term(reason, end, |ending| ending.last_renew_time = at(granted));
+    [v1::Hold { token: 3, acquire_time: at(granted), ..next }, v1::Hold { token: 1, end_revision: 2, ..lost }]
+}
+
+#[test]
+fn a_grant_that_missed_its_caller_does_not_hide_the_outage() {
+    for usage in [LeaseUse::Node, LeaseUse::Election] {
+        for reason in [EndReason::Reclaimed, EndReason::Released, EndReason::Unclaimed] {
+            assert_eq!(unused_grants(&after_outage(25, reason, 27), usage), [3], "{usage:?} {reason:?}");
+        }
+    }
+}
+
+#[test]
+fn a_term_after_an_outage_is_explained_if_it_may_have_been_used() {
+    let is_skipped = |holds: [v1::Hold; 2], usage| !unused_grants(&holds, usage).is_empty();
+    let changed = |index: usize, change: fn(&mut v1::Ending)| {
+        let mut holds = after_outage(25, EndReason::Reclaimed, 27);
+        change(holds[index].ending.as_mut().unwrap());
+        holds
+    };
+    assert!(!is_skipped(changed(0, |_| ()), LeaseUse::Other));
+    for holds in [
+        after_outage(28, EndReason::Reclaimed, 29),
+        after_outage(25, EndReason::Released, 28),
+        after_outage(25, EndReason::Reclaimed, 38),
+        after_outage(25, EndReason::Expired, 40),
+        after_outage(25, EndReason::Revoked, 27),
+        changed(0, |ending| ending.last_renew_time = at(26)),
+        changed(0, |ending| ending.report = report(Reported::Shutdown, "")),
+        changed(0, |ending| ending.process_died = true),
+        changed(1, |ending| ending.report = report(Reported::Paused, "")),
+    ] {
+        assert!(!is_skipped(holds.clone(), LeaseUse::Node), "{holds:?}");
+    }
+}
+
+#[test]
+fn a_candidate_that_returns_its_grant_at_once_never_led() {
+    let leader = v1::Hold { token: 1, end_revision: 2, ..term(EndReason::Released, 1, |_| ()) };
+    let unused = |token, end, usage| {
+        let next = v1::Hold { token, acquire_time: at(1), ..term(EndReason::Released, end, |_| ()) };
+        unused_grants(&[next, leader.clone()], usage)
+    };
+    assert_eq!(unused(2, 1, LeaseUse::Election), [2]);
+    assert!(unused(2, 2, LeaseUse::Election).is_empty());
+    assert!(unused(3, 1, LeaseUse::Election).is_empty());
+    assert!(unused(2, 1, LeaseUse::Node).is_empty());
+}
+
 fn ended(name: &str, mut hold: v1::Hold) -> v1::EndedHold {
     hold.holder = name.into();
     complete(&mut hold, &Next::Unknown, NOW);
@@ -179,6 +233,13 @@ fn leases_that_end_together_are_grouped_by_what_they_share() {
         "3 leases in namespace nodes ended together within 12 s from 03:12:40 UTC: all holders stopped renewing.",
     ];
     assert_eq!(summaries, expected);
+}
+
+#[test]
+fn grants_that_missed_their_callers_are_no_group() {
+    let holds = ["a", "b", "c"].map(|name| after_outage(25, EndReason::Reclaimed, 27).map(|hold| ended(name, hold)));
+    let causes = Vec::from_iter(together::groups(holds.as_flattened(), NOW).iter().map(v1::EndedTogether::cause));
+    assert_eq!(causes, [Cause::NoQuorum]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use tenure_lease::{SHARED_HOLDER, UnixMillis};
 use tenure_proto::v1::{self, ending::Cause};
 use tenure_text::escape::shown;
 
-use super::{end_ms, words};
+use super::{end_ms, period, unused::OutageEnds, words};
 use crate::storage::wire::public::timestamp_to_wire;
 
 const REPLICAS_NAMESPACE: &str = "tenure-system";
@@ -60,6 +60,8 @@ impl<'a> Member<'a> {
 
 fn split(holds: &[v1::EndedHold]) -> Vec<Vec<Member<'_>>> {
     let mut members: Vec<_> = holds.iter().filter_map(Member::of).collect();
+    let outages = OutageEnds::of(members.iter().map(|member| period(member.hold, member.ending)));
+    members.retain(|member| !outages.has_missed_its_caller(period(member.hold, member.ending)));
     members.sort_by_key(|member| (member.family(), end_ms(member.hold)));
     let mut groups: Vec<Vec<Member<'_>>> = Vec::new();
     for member in members {
