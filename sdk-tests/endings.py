@@ -140,8 +140,8 @@ def main() -> int:
         outage = Outage(clusters["outage"])
         failures = play({cell: CASES[name] for (name, _), cell in grid.items()}, outage)
         for cell in grid.values():
-            if cell in failures or args.verbose:
-                print(describe(cell, failures.get(cell)))
+            if args.verbose and cell not in failures:
+                print(describe(cell, None))
         marks = {key: "FAILED" if cell in failures else "ok" for key, cell in grid.items()}
         rows = [["case", *args.client]]
         rows += [[name, *(marks.get((name, client), "-") for client in args.client)] for name in args.cases]
@@ -149,6 +149,9 @@ def main() -> int:
         for row in rows:
             print("  ".join(map(str.ljust, row, widths)).rstrip())
         is_history_right = check_history([cell for cell in grid.values() if cell.cluster is outage.cluster], outage)
+        # A shortened log keeps only its end.
+        for cell, failure in failures.items():
+            print(f"\n{describe(cell, failure)}", end="")
     return int(bool(failures) or not is_history_right)
 
 
